@@ -112,6 +112,31 @@ func TestApplicationRemovesTheWALOfTheFileThatItHasOpen(t *testing.T) {
 	dbtest.WantRows(t, a.blue, "1 2 3")
 }
 
+// A process loses its POSIX locks on a file when it closes any descriptor of that file, as after copying it for a backup.
+func TestApplicationWithoutLocksLosesNoCommitBehindAChangedLink(t *testing.T) {
+	t.Parallel()
+	for name, copied := range map[string][]string{"main file": {""}, "all files": {"", "-wal", "-shm"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newAlternating(t)
+			app, stop := a.leadWithRows()
+			stop()
+			for _, suffix := range copied {
+				dbtest.WantOutput(t, app.Run("SELECT length(readfile('"+a.blue+suffix+"')) > 0;"), "1")
+			}
+			a.switchTo(a.green)
+			testenv.Must(t, a.d.SoleWAL.Empty(t.Context())) // the node stops before it has noticed the change
+			testenv.Must(t, a.d.Close(t.Context()))
+			want := "1 2 3"
+			if failure := app.Run("INSERT INTO t VALUES(4);"); failure == "" {
+				want = "1 2 3 4"
+			}
+			app.Kill()
+			dbtest.WantRows(t, a.blue, want)
+		})
+	}
+}
+
 // Each case changes the link of a single voter whose capture has ended, and lets the node close the former file.
 func TestWALBehindAChangedLink(t *testing.T) {
 	t.Parallel()

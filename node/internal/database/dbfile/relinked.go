@@ -108,8 +108,11 @@ func (f *relinkedFile) lockAsLastConnection() (bool, error) {
 		return false, err
 	}
 	// An application that has closed a second descriptor of the main file has lost its lock there, but not this one.
-	_, used, err := sqlitefile.Holder(file.Shm(), sqlitefile.LockDMS)
-	return err == nil && !used, err
+	if _, used, err := sqlitefile.Holder(file.Shm(), sqlitefile.LockDMS); err != nil || used {
+		return false, err
+	}
+	// An application that has lost both locks cannot be detected, but it still takes the write lock for each commit.
+	return sqlitefile.TryLock(file.Shm(), sqlitefile.LockWrite, 1, true)
 }
 
 // removeWAL checkpoints and removes the WAL. After an error or a crash at any point, either the WAL is complete, or the main
@@ -136,6 +139,12 @@ func (f *relinkedFile) removeWAL(ctx context.Context) error {
 	}
 	if file.Index().Backfill() != header.MaxFrame {
 		return errors.New("the checkpoint is incomplete")
+	}
+	// Without the fence mark, an application that has lost its locks would commit to the removed WAL, and lose those commits.
+	if f.mark != sqlitefile.MarkFenced {
+		if err := sqlitefile.RevokeIndex(file.Shm(), file.Index()); err != nil {
+			return err
+		}
 	}
 	// An application may have checkpointed without an fsync, and MarkFile skips its own if the mark is unchanged.
 	if err := errors.Join(file.MarkFile(ctx, f.mark), file.Sync(ctx)); err != nil {
