@@ -28,3 +28,21 @@ func TestPipesAndBackgroundJobsHideTheStatus(t *testing.T) {
 		}
 	}
 }
+
+func TestOperatorsThatOnlyPrepareTheStartHideNoStatus(t *testing.T) {
+	for command, want := range map[string]bool{
+		"until redis-cli ping | grep -q PONG; do sleep 1; done; worker": false,
+		"if env | grep -q DEBUG; then worker -v; else worker; fi":       false,
+		"cat in | envsubst >out && exec worker":                         false,
+		"warm-cache & exec worker":                                      false,
+		"if test -d log; then worker | tee log/out; fi":                 true,
+		"if test -d log; then worker; else worker | logger; fi":         true,
+		"cd app && exec worker | tee log":                               true,
+		"exec one & exec two &":                                         true,
+		"worker | tee log || exec alert":                                true,
+	} {
+		if got := hidesStatus(command); got != want {
+			t.Errorf("hidesStatus(%q) = %t, want %t", command, got, want)
+		}
+	}
+}
