@@ -15,12 +15,14 @@ func (f *findings) replicaAsPrimary(st api.Status, recovered bool) {
 		return
 	}
 	hasSuccessor := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.Alive && !n.ReadReplica && !n.NoPromote })
+	// Setup keeps a stored setting whose flag is omitted.
+	dropFlag := "restart " + f.node + " without --nonvoter, or run lsnode setup --nonvoter=false --await there"
 	remedy := "it hands over once another host can take the role; if this lasts, run lsnode switchover to see why"
 	switch {
 	case recovered:
-		remedy = "it keeps the role that lsnode recover gave it; restart " + f.node + " without --nonvoter"
+		remedy = "it keeps the role that lsnode recover gave it; " + dropFlag
 	case !hasSuccessor:
-		remedy = "start a host that can become primary, or restart " + f.node + " without --nonvoter"
+		remedy = "start a host that can become primary, or " + dropFlag
 	case st.Paused != nil:
 		remedy = "run lsnode resume or lsnode switchover"
 	}
