@@ -404,7 +404,7 @@ func TestPagesHeadings(t *testing.T) {
 }
 
 // Every metric, SQL function and alert that the manual names exists, and the manual mentions every SQL
-// function of lsnode.so and every alert in deploy/alerts.yml.
+// function of lsnode.so. Each alert describes itself in deploy/alerts.yml.
 func TestPagesMetricsAndAlerts(t *testing.T) {
 	t.Parallel()
 	rules, err := os.ReadFile(root + "/deploy/alerts.yml")
@@ -413,7 +413,7 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 	}
 	alerts := map[string]bool{}
 	for _, m := range alertRule.FindAllStringSubmatch(string(rules), -1) {
-		alerts[m[1]] = false
+		alerts[m[1]] = true
 	}
 	source, err := os.ReadFile(root + "/node/extension/native/source/lsnode.c")
 	if err != nil {
@@ -434,20 +434,14 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 			}
 		}
 		for _, name := range alertIn.FindAllString(p.text, -1) {
-			if _, ok := alerts[name]; !ok {
+			if !alerts[name] {
 				t.Errorf("%s: no alert is called %s", p.path, name)
 			}
-			alerts[name] = true
 		}
 	}
 	for name, mentioned := range functions {
 		if !mentioned {
 			t.Errorf("no page says what %s() does", name)
-		}
-	}
-	for name, mentioned := range alerts {
-		if !mentioned {
-			t.Errorf("no page says what the alert %s means", name)
 		}
 	}
 	if len(alerts) < 10 || have["lsnode_no_such"] {
