@@ -138,7 +138,7 @@ var labEnvironment = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root"
 // runScript runs a shell script without a terminal, in the namespaces that nsenter's flags select, and returns its
 // output. The script stops at its first failing command.
 func runScript(script string, flags ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), *patience+2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "nsenter", append(flags, "sh", "-ec", "umask 022; cd; "+script)...)
 	cmd.Env, cmd.WaitDelay = labEnvironment, 10*time.Second

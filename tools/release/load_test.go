@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"sync"
@@ -9,8 +10,7 @@ import (
 	"time"
 )
 
-// thinkTime is a user's pause between two notes.
-const thinkTime = 100 * time.Millisecond
+var thinkTime = flag.Duration("servers.think", 100*time.Millisecond, "a user's pause between two notes; raise it on a busy machine")
 
 // notebook names the notes, and records those that an application has confirmed. It is safe for concurrent use.
 type notebook struct {
@@ -60,7 +60,7 @@ type activeUser struct {
 }
 
 func (u *activeUser) work(ctx context.Context, d *deployment) {
-	for ; ctx.Err() == nil; time.Sleep(thinkTime) {
+	for ; ctx.Err() == nil; time.Sleep(*thinkTime) {
 		if err := d.writeAndRead(u.visitor); err != nil {
 			u.failures = append(u.failures, fmt.Errorf("%s: %w", time.Now().Format(time.StampMilli), err))
 		} else {
