@@ -1,0 +1,49 @@
+package app
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/app/rollout"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// A restart that waits for a hanging release excludes another one only while its caller is connected.
+func TestRestartReplacesAbandonedRestart(t *testing.T) {
+	f := newRestartFixture(t)
+	f.status.Store(http.StatusServiceUnavailable)
+	caller, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	first := make(chan rollout.Result, 1)
+	go func() {
+		stop := f.abandonment.watch(caller)
+		result := f.restart(time.Hour, never)
+		stop()
+		first <- result
+	}()
+	testenv.Eventually(t, "the first restart waits", func() bool { return strings.Contains(f.Status().Error, "status 503") })
+	if result := f.restart(time.Minute, never); result.Error != errRestarting.Error() {
+		t.Fatalf("beside a connected caller's restart: %+v", result)
+	}
+
+	disconnect()
+	testenv.Eventually(t, "the check passes", func() bool {
+		_, err := f.CheckRestart()
+		return err == nil
+	})
+	if !f.restarting.Load() {
+		t.Fatal("the disconnection alone has ended the restart")
+	}
+	second := make(chan rollout.Result, 1)
+	go func() { second <- f.restart(time.Minute, never) }()
+	if result := <-first; !strings.Contains(result.Error, errReplaced.Error()) {
+		t.Errorf("the abandoned restart: %+v", result)
+	}
+	f.status.Store(http.StatusOK)
+	if result := <-second; result.Error != "" || f.abandonment.abandoned() {
+		t.Errorf("the second restart: %+v, abandoned %t", result, f.abandonment.abandoned())
+	}
+}
