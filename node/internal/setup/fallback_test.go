@@ -5,10 +5,14 @@ package setup
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
+	"sync/atomic"
 	"testing"
 
+	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -34,6 +38,38 @@ func TestFailedReleaseIsRestoredButTheNodesSettingsStay(t *testing.T) {
 	expectText(t, h.read(ConfigFile), "exec: start $${SECRET}", "256MB", "!exec-health", "!128MB")
 	if restarts != 1 || pathExists(h.root+servicePrevious) {
 		t.Errorf("%d restarts of the application; unfinished: %t", restarts, pathExists(h.root+servicePrevious))
+	}
+}
+
+func TestStandbyIsReadyAlthoughItsWebServerHasNoApplication(t *testing.T) {
+	var status atomic.Int32
+	webServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+	defer webServer.Close()
+	for state, wantReady := range map[api.ApplicationState]bool{api.ApplicationStopped: true, api.ApplicationRunning: false} {
+		h := newTestHost(t)
+		dataDir := serveStatuses(t, api.Status{Node: "n1", Primary: "n2", Role: api.RoleFollower, Settings: &api.Settings{},
+			Application: &api.Application{State: state}, Archive: api.Archive{State: api.ArchiveOff}})
+		h.configure(Request{User: h.user, Settings: set("exec", "v1", "data-dir", dataDir)})
+		check := h.cli.Check
+		h.cli.Check = func(path string, environ []string) (node.Config, string, error) {
+			cfg, command, err := check(path, environ)
+			cfg.ExecOn, cfg.ExecHealth = node.ExecPrimary, webServer.URL
+			return cfg, command, err
+		}
+		status.Store(http.StatusOK)
+		ctx, expire := context.WithCancel(t.Context())
+		checks := 0
+		h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) {
+			status.Store(http.StatusBadGateway) // the node has restarted
+			if checks++; checks > 1 {
+				expire()
+			}
+			return "ready", nil, nil
+		}
+		err := h.open().ConfigureAndAwait(ctx, Request{Settings: set("exec", "v2", "log-bytes", "256MB")})
+		if expire(); (err == nil) != wantReady {
+			t.Errorf("with a %s application: %v", state, err)
+		}
 	}
 }
 
