@@ -1,6 +1,7 @@
 package app
 
 import (
+	"errors"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -54,6 +55,18 @@ func TestRestartAppChangesTheServicesHealthPage(t *testing.T) {
 	if url, _ := f.servicePage(); url != "http://127.0.0.1:3000/up" || f.Faults().Service != nil {
 		t.Errorf("after the restart, the page is %s, and the fault is %v", url, f.Faults().Service)
 	}
+}
+
+func TestDeadServiceRulesOutAnArchiveFailoverButNotAnElection(t *testing.T) {
+	cfg := config.Config{ExecHealth: "http://127.0.0.1:3000/up"}
+	a := newLoneSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})
+	testenv.Must(t, a.CheckSuccessor(t.Context()))
+	badGateway := errors.New("status 502")
+	a.service.Store(&serviceFailure{cfg.ExecHealth, badGateway})
+	if err := a.CheckSuccessor(t.Context()); !errors.Is(err, badGateway) {
+		t.Errorf("CheckSuccessor() = %v, want the failure of the health page", err)
+	}
+	testenv.Must(t, a.CheckPromotable(t.Context()))
 }
 
 func TestDeadServiceRanksLowerUnlessTheOtherHostHasNoProxy(t *testing.T) {
