@@ -11,9 +11,6 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// exitingError is the error of a wait that has ended because the node keeps exiting.
-type exitingError struct{ error }
-
 // adoptionNotice follows the error of a recovery with --adopt-archive.
 const adoptionNotice = `Because of --adopt-archive, this host may already have taken the archive. The previous cluster then cannot ` +
 	`write to it; if it still runs, see "Take an archive back" in docs/reference/recovery.md.`

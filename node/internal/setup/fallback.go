@@ -30,6 +30,9 @@ type fallback struct {
 	// restorable is false if the application has been removed, which only another restart of the node can undo.
 	restorable bool
 	check      app.ReleaseCheck
+	// primaryResponded means that check compares with the default page on a primary. Unlike --exec-health, that page need not
+	// work on followers.
+	primaryResponded bool
 }
 
 // newFallback returns the fallback for a plan that is about to be applied. It returns nil unless the caller waits for a
@@ -60,6 +63,7 @@ func (v view) newFallback(ctx context.Context, p servicePlan) (*fallback, error)
 		f.others = append(f.others, "environment") // by the unfinished deploy
 	}
 	f.check = app.NewReleaseCheck(ctx, p.config)
+	f.primaryResponded = p.config.ExecHealth == "" && isPrimary(ctx, p.config.DataDir)
 	return f, nil
 }
 
@@ -70,11 +74,22 @@ func (f *fallback) obstacles() []string {
 	})
 }
 
-// fallBack is called after a failed wait, and returns that wait's error with what it has done. It restores the previous
-// release only on evidence against the new one. A timeout is none, because a slow migration looks the same.
+// errPageNeedsPrimary means that a server error is no evidence against the new release, which therefore stays.
+var errPageNeedsPrimary = errors.New("the health check gets a server error since this host has become a follower, as a page that writes does; " +
+	"to test releases, set --exec-health to a page that works on followers")
+
+// fallBack is called after a failed wait, and returns that wait's error with what it has done, or [errPageNeedsPrimary]. It
+// restores the previous release only on evidence against the new one. A timeout is none, because a slow migration looks the same.
 func (s *Service) fallBack(ctx context.Context, f *fallback, failure error) error {
-	broken := errors.Is(failure, errApplicationFailing) || errors.Is(failure, app.ErrServerError)
-	switch obstacles := f.obstacles(); {
+	exiting, _ := errors.AsType[exitingError](failure)
+	serverError := errors.Is(failure, app.ErrServerError)
+	broken := errors.Is(failure, errApplicationFailing) || exiting.withApplication || serverError
+	roleMayExplain := serverError && f.primaryResponded && !isPrimary(ctx, s.dataDir())
+	obstacles := f.obstacles()
+	canRestore := f.restorable && len(obstacles) == 0 && !pathExists(s.path(serviceBeforeExec))
+	switch {
+	case roleMayExplain && !canRestore:
+		return errPageNeedsPrimary
 	case pathExists(s.path(serviceBeforeExec)): // no release has worked yet, and the error has the way back
 		return failure
 	case !broken, !f.restorable:
@@ -86,24 +101,38 @@ func (s *Service) fallBack(ctx context.Context, f *fallback, failure error) erro
 	if len(f.others) > 0 {
 		stayed = " These changes have stayed: " + strings.Join(f.others, ", ") + "."
 	}
-	if err := s.restoreRelease(ctx, f); err != nil {
+	restart := s.restartApplicationWith
+	if exiting.withApplication {
+		restart = s.restartNodeWith
+	}
+	text, err := f.restoredText(s.installed.settings.text)
+	if err == nil {
+		err = restart(ctx, text)
+	}
+	if err != nil {
 		return fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
 			"Check \"lsnode status\" on this host, then deploy again.%s", failure, err, stayed)
 	}
 	restored := fmt.Sprintf("Restored the previous %s on this host.%s The database was not rolled back", strings.Join(f.keys, ", "), stayed)
-	if f.check.Poll(ctx) != nil {
-		restored += "\nThe previous release now responds with a server error too. The cause may be another setting, or a page that " +
-			"works only on the primary. If the release is not at fault, repeat the setup"
+	switch previousFails := f.check.Poll(ctx) != nil; {
+	case previousFails && roleMayExplain: // in the same role, both releases respond alike
+		return cmp.Or(s.restartApplicationWith(ctx, s.installed.settings.text), errPageNeedsPrimary)
+	case previousFails:
+		restored += "\nThe previous release now responds with a server error too. The cause may be another setting. " +
+			"If the release is not at fault, repeat the setup"
 	}
 	return fmt.Errorf("%w\n%s", failure, restored)
 }
 
-// restoreRelease restores the application's previous settings, and restarts only the application.
-func (s *Service) restoreRelease(ctx context.Context, f *fallback) error {
-	text, err := f.restoredText(s.installed.settings.text)
-	if err != nil {
-		return err
-	}
+// isPrimary reports whether the node in dataDir responds, and is the primary.
+func isPrimary(ctx context.Context, dataDir string) bool {
+	st, err := localStatus(ctx, dataDir)
+	return err == nil && st.Role == api.RolePrimary
+}
+
+// restartApplicationWith installs a configuration file that differs only in the application's settings, and restarts only the
+// application.
+func (s *Service) restartApplicationWith(ctx context.Context, text string) error {
 	st, err := localStatus(ctx, s.dataDir())
 	if err != nil {
 		return err
@@ -119,6 +148,18 @@ func (s *Service) restoreRelease(ctx context.Context, f *fallback) error {
 		return err
 	}
 	return s.finishDeploy()
+}
+
+// restartNodeWith is like [Service.restartApplicationWith], for a node that exits too soon to restart its application.
+func (s *Service) restartNodeWith(ctx context.Context, text string) error {
+	if _, err := s.install(ctx, []systemd.File{s.installedConfig().WithText(text)}); err != nil {
+		return err
+	}
+	cfg, _, err := s.cli.Check(s.path(ConfigFile), s.installed.settings.variables)
+	if err != nil {
+		return err
+	}
+	return s.await(ctx, cfg, false, new(app.ReleaseCheck))
 }
 
 // restoredText returns a configuration file with the application's previous settings. It copies their text, because a

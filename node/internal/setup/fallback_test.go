@@ -8,12 +8,18 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/internal/app"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -70,6 +76,76 @@ func TestStandbyIsReadyAlthoughItsWebServerHasNoApplication(t *testing.T) {
 		if expire(); (err == nil) != wantReady {
 			t.Errorf("with a %s application: %v", state, err)
 		}
+	}
+}
+
+func TestFailedReleaseIsRestoredIfTheNodeExitsWithIt(t *testing.T) {
+	for cause, wantRestored := range map[error]bool{&child.Ended{Status: 1}: true, errors.New("listen: address already in use"): false} {
+		h := newTestHost(t)
+		dataDir := serveStatuses(t, api.Status{Node: "n1", Primary: "n1", Role: api.RolePrimary, Settings: &api.Settings{},
+			Application: &api.Application{State: api.ApplicationRunning}, Archive: api.Archive{State: api.ArchiveOff}})
+		h.configure(Request{User: h.user, Settings: set("exec", "v1", "exec-supervise", "false", "data-dir", dataDir)})
+		h.write("/journalctl", "#!/bin/sh\necho 'lsnode: "+cause.Error()+"'\n", 0o755)
+		h.write("/systemctl", `#!/bin/sh
+			case $* in *ActiveState*) echo active ;; *NRestarts*) cat "$0.exits" ;; restart*) grep exec: "${0%/*}`+ConfigFile+`" >>"$0.starts" ;; esac`, 0o755)
+		h.write("/systemctl.exits", "0", 0o644)
+		h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) {
+			if strings.Contains(h.read(ConfigFile), "exec: v1") {
+				return "ready", nil, nil
+			}
+			h.write("/systemctl.exits", strconv.Itoa(maxRestarts), 0o644)
+			return "", nil, errors.New("connection refused")
+		}
+		err := h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB")})
+		if wantRestored {
+			expectText(t, err, cause.Error(), "Restored the previous exec on this host", "have stayed: log-bytes.")
+			expectText(t, h.read("/systemctl.starts"), "exec: v2\nexec: v1")
+		} else {
+			expectText(t, err, cause.Error(), "lsnode setup --exec v1 --await")
+			expectText(t, h.read("/systemctl.starts"), "!exec: v1")
+		}
+	}
+}
+
+// The restart makes the host a follower, on which a page that writes fails with any release.
+func TestFormerPrimaryKeepsAReleaseThatFailsOnlyLikeThePreviousOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		role           api.Role // after the restart
+		previousStatus int32    // in that role
+		variables      []string
+		want           string
+		wantErr        error
+	}{
+		"page writes":            {api.RoleFollower, http.StatusInternalServerError, nil, "exec: v2", errPageNeedsPrimary},
+		"comparison impossible":  {api.RoleFollower, http.StatusOK, []string{"SECRET=later"}, "exec: v2", errPageNeedsPrimary},
+		"broken release":         {api.RoleFollower, http.StatusOK, nil, "exec: v1", app.ErrServerError},
+		"another setting breaks": {api.RolePrimary, http.StatusInternalServerError, nil, "exec: v1", app.ErrServerError},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var status atomic.Int32
+			status.Store(http.StatusOK)
+			page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+			defer page.Close()
+			var restarts int
+			h := failingHost(t, &restarts, "exec", "v1")
+			check := h.cli.Check
+			h.cli.Check = func(path string, environ []string) (node.Config, string, error) {
+				cfg, command, err := check(path, environ)
+				cfg.Proxies = []proxy.Route{{Listen: "127.0.0.1:0", Target: page.Listener.Addr().String()}}
+				return cfg, command, err
+			}
+			previous, err := h.open().change(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB"), Environment: c.variables, Await: true})
+			testenv.Must(t, err)
+
+			restarted := h.open()
+			address, err := os.ReadFile(filepath.Join(serveStatuses(t, api.Status{Node: "n1", Role: c.role}), "http.json"))
+			testenv.Must(t, errors.Join(err, os.WriteFile(filepath.Join(restarted.dataDir(), "http.json"), address, 0o644)))
+			status.Store(c.previousStatus)
+			if err := restarted.fallBack(t.Context(), previous, app.ErrServerError); !errors.Is(err, c.wantErr) {
+				t.Errorf("fallBack() = %v, want %v", err, c.wantErr)
+			}
+			expectText(t, h.read(ConfigFile), c.want, "256MB")
+		})
 	}
 }
 

@@ -47,12 +47,22 @@ func withLog(err error, lines []string) error {
 	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, strings.Join(quoted, "\n"))
 }
 
+// exitingError is the error of a wait that has ended because the node keeps exiting.
+type exitingError struct {
+	error
+	withApplication bool // the node exits because its application does, as without --exec-supervise
+}
+
+// applicationExit matches the message of child.Ended.
+var applicationExit = regexp.MustCompile(`(?m)^the application exited with status \d+$`)
+
 // keepsExiting returns the error for a node that has exited repeatedly since the given time.
-func keepsExiting(since time.Time) error {
-	if err := explainExits(journal(fmt.Sprint("--since=@", since.Unix()))); err != nil {
-		return err
+func keepsExiting(since time.Time) exitingError {
+	log := journal(fmt.Sprint("--since=@", since.Unix()))
+	if err := explainExits(log); err != nil {
+		return exitingError{error: err, withApplication: applicationExit.MatchString(exitError(log))}
 	}
-	return withJournal(errors.New("the node keeps exiting"))
+	return exitingError{error: withJournal(errors.New("the node keeps exiting"))}
 }
 
 // routineLine matches the node's log records, its hint about usage, and systemd's reports about the service.

@@ -140,7 +140,7 @@ func TestAdviceThatLeadsToProductionNamesThePageOnRehearsals(t *testing.T) {
 }
 
 func TestOnlyAFailedRecoveryDisablesTheService(t *testing.T) {
-	backups, exiting := writeArchive(t), exitingError{errors.New("the node keeps exiting")}
+	backups, exiting := writeArchive(t), exitingError{error: errors.New("the node keeps exiting")}
 	for name, c := range map[string]struct {
 		config          string
 		failure         error
