@@ -21,7 +21,8 @@
 //     be closing an idle one.
 //   - A GET or HEAD in Rules.ReplicaPaths that gets status 500 on a follower is repeated once on the primary, as a
 //     request that may write. So is one with a cookie that gets status 400. If that yields no response, the client
-//     receives the follower's. For a minute after a slow repetition has failed on the primary, slow ones take turns.
+//     receives the follower's. For a minute after a slow repetition has failed on the primary, slow ones of
+//     its path take turns, or all slow ones if a second path has failed.
 //   - A request from another node's proxy is handled locally or refused. Only the primary forwards it again, to a
 //     standby, if it is a read that the primary's application cannot take. A request that already
 //     carries this proxy's Lsnode-Via value twice is a loop and receives 508.

@@ -1,13 +1,17 @@
 package proxy
 
 // A page that times out on the followers usually times out on the primary too. Repeating each such read would move the load of
-// all followers to the one application that can write. So after a slow repetition has failed there, the primary runs those
-// repetitions one at a time. The others wait, and their clients receive the follower's response if no turn comes.
+// all followers to the one application that can write. So after a slow repetition has failed there, the primary runs the slow
+// repetitions of that path one at a time. The others wait, and their clients receive the follower's response if no turn comes.
+//
+// One broken page must not delay the other pages of a cold cache. But a failure of a second path extends the limit to all paths,
+// because a crawler can reach one page under many.
 
 import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,33 +30,59 @@ const (
 
 var errNoSlowTurn = errors.New("a slow read has failed on the primary too, so it repeats only one at a time")
 
+// slowLimit tells which slow repetitions take turns, given the recent failures.
+type slowLimit struct {
+	path      string    // of the latest failure
+	pathUntil time.Time // when the limit for that path ends
+	siteUntil time.Time // when the limit for all paths ends
+}
+
+func (l *slowLimit) recordFailure(path string, now time.Time) {
+	until := now.Add(slowLimitPeriod)
+	if path != l.path && now.Before(l.pathUntil) {
+		l.siteUntil = until
+	}
+	l.path, l.pathUntil = path, until
+}
+
 // slowRepeats admits the slow repetitions of all followers to the primary's application. It is safe for concurrent use.
 type slowRepeats struct {
-	mu           sync.Mutex
-	running      int // repetitions whose response header has not arrived
-	waiting      int
-	limitedUntil time.Time
-	ended        notify.Notifier // notified when running decreases
+	mu      sync.Mutex
+	running []string // the paths of the repetitions whose response header has not arrived
+	waiting int
+	limit   slowLimit
+	ended   notify.Notifier // notified when running shrinks
 }
 
 // begin blocks until a repetition may run, and reports whether it may. It fails if ctx is done first, or if maxWaiters
 // repetitions already wait. After a success, the caller must call end.
-func (s *slowRepeats) begin(ctx context.Context, maxWaiters int) bool {
+func (s *slowRepeats) begin(ctx context.Context, path string, maxWaiters int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.running > 0 && time.Now().Before(s.limitedUntil) {
+	for s.mustWaitLocked(path, time.Now()) {
 		if ctx.Err() != nil || s.waiting >= maxWaiters {
 			return false
 		}
 		s.awaitChangeLocked(ctx)
 	}
-	s.running++
+	s.running = append(s.running, path)
 	return true
+}
+
+func (s *slowRepeats) mustWaitLocked(path string, now time.Time) bool {
+	if now.Before(s.limit.siteUntil) {
+		return len(s.running) > 0
+	}
+	return now.Before(s.limit.pathUntil) && path == s.limit.path && slices.Contains(s.running, path)
 }
 
 // awaitChangeLocked releases the lock until a repetition or the limit has ended, or ctx is done.
 func (s *slowRepeats) awaitChangeLocked(ctx context.Context) {
-	ended, lifted := s.ended.Next(), time.After(time.Until(s.limitedUntil))
+	until := s.limit.siteUntil
+	if !time.Now().Before(until) {
+		until = s.limit.pathUntil
+	}
+	ended, lifted := s.ended.Next(), time.After(time.Until(until))
 	s.waiting++
 	s.mu.Unlock()
 	select {
@@ -65,12 +95,13 @@ func (s *slowRepeats) awaitChangeLocked(ctx context.Context) {
 }
 
 // end records the outcome of a repetition that begin has admitted.
-func (s *slowRepeats) end(failed bool) {
+func (s *slowRepeats) end(path string, failed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.running--
+	i := slices.Index(s.running, path)
+	s.running = slices.Delete(s.running, i, i+1)
 	if failed {
-		s.limitedUntil = time.Now().Add(slowLimitPeriod)
+		s.limit.recordFailure(path, time.Now())
 	}
 	s.ended.Notify()
 }
@@ -80,8 +111,9 @@ func (s *slowRepeats) end(failed bool) {
 // The repetition continues until the response header arrives, even if the client has left. Most applications keep their worker
 // busy in that case, and the status shows whether the limit is needed.
 func (t *delivery) runSlowRepeat(r *http.Request) (Outcome, error) {
+	path := r.URL.Path
 	wait, cancel := context.WithTimeout(r.Context(), t.p.cfg.Rules.Hold)
-	admitted := t.p.slowRepeats.begin(wait, min(maxSlowWaiters, t.p.cfg.MaxConns/4))
+	admitted := t.p.slowRepeats.begin(wait, path, min(maxSlowWaiters, t.p.cfg.MaxConns/4))
 	if cancel(); !admitted {
 		return Failed, errNoSlowTurn
 	}
@@ -89,7 +121,7 @@ func (t *delivery) runSlowRepeat(r *http.Request) (Outcome, error) {
 	ended := make(chan struct{})
 	end := func(failed bool) {
 		once.Do(func() {
-			t.p.slowRepeats.end(failed)
+			t.p.slowRepeats.end(path, failed)
 			close(ended)
 		})
 	}

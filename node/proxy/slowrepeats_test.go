@@ -18,19 +18,19 @@ func TestSlowRepeatsTakeTurnsOnlyForAMinuteAfterAFailure(t *testing.T) {
 		begin := func(patience time.Duration) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			return s.begin(ctx, 1)
+			return s.begin(ctx, "/", 1)
 		}
 		for range 3 {
 			if !begin(0) {
 				t.Fatal("a repetition waits although none has failed")
 			}
 		}
-		s.end(false)
+		s.end("/", false)
 		if !begin(0) {
 			t.Fatal("a success has started the limit")
 		}
-		s.end(true)
-		s.end(false)
+		s.end("/", true)
+		s.end("/", false)
 		if begin(time.Second) {
 			t.Fatal("a repetition runs beside one from before the failure")
 		}
@@ -40,12 +40,44 @@ func TestSlowRepeatsTakeTurnsOnlyForAMinuteAfterAFailure(t *testing.T) {
 		if begin(time.Hour) {
 			t.Error("more repetitions wait than allowed")
 		}
-		if s.end(false); !<-admitted {
+		if s.end("/", false); !<-admitted {
 			t.Error("the waiting repetition gets no turn")
 		}
 		if !begin(slowLimitPeriod) {
 			t.Error("the limit does not end")
 		}
+	})
+}
+
+func TestSlowRepeatsOfOtherPathsTakeTurnsOnlyAfterASecondPathHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s slowRepeats
+		expect := func(path string, want bool) {
+			t.Helper()
+			if got := s.begin(t.Context(), path, 0); got != want {
+				t.Fatalf("with %v running, %s is admitted: %t", s.running, path, got)
+			}
+		}
+		for range 2 {
+			expect("/broken", true)
+			s.end("/broken", true)
+		}
+		expect("/cold", true)
+		expect("/cold", true)
+		expect("/broken", true)
+		expect("/broken", false)
+		s.end("/cold", true)
+		expect("/other", false)
+
+		time.Sleep(slowLimitPeriod / 2)
+		s.end("/cold", true)
+		start := time.Now()
+		if !s.begin(t.Context(), "/other", 1) || time.Since(start) != slowLimitPeriod/2 {
+			t.Errorf("further failures of one path keep the limit for all: waited %s", time.Since(start))
+		}
+		time.Sleep(slowLimitPeriod)
+		s.end("/broken", true)
+		expect("/other", true)
 	})
 }
 
