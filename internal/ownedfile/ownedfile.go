@@ -8,5 +8,5 @@ package ownedfile
 import "errors"
 
 // ErrForeign means that root has refused to read a file.
-var ErrForeign = errors.New("it is a link or a special file that does not belong to the directory's owner, so root does not read it; " +
-	"replace it with a regular file, or run the command as that owner")
+var ErrForeign = errors.New("it is a special file, or a link to a file that the directory's owner cannot read, so root does not read it; " +
+	"replace it with a regular file")

@@ -1,6 +1,7 @@
 package ownedfile
 
 import (
+	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -12,14 +13,19 @@ import (
 // maxSize limits how much of a file root reads.
 const maxSize = 1 << 20
 
-// Read returns the content of the named file in dir. Root accepts only a regular file that belongs to the directory's owner, or
-// that is neither a symbolic link nor one of several hard links. For any other, the error wraps [ErrForeign].
+// Read returns the content of the named file in dir. Root accepts only a regular file. If it is a symbolic link or one of several
+// hard links, the directory's owner must own it or be able to read it. For any other, the error wraps [ErrForeign].
 func Read(dir, name string) ([]byte, error) {
 	path := filepath.Join(dir, name)
 	if os.Geteuid() != 0 {
 		return os.ReadFile(path)
 	}
 	fd, err := open(filepath.Dir(path), name)
+	if link, ok := errors.AsType[foreignLink](err); ok {
+		if text, err := readAs(link.dirOwner, path); err == nil {
+			return text, nil
+		}
+	}
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
@@ -27,6 +33,12 @@ func Read(dir, name string) ([]byte, error) {
 	defer f.Close()
 	return io.ReadAll(io.LimitReader(f, maxSize))
 }
+
+// foreignLink is the [ErrForeign] of a link to another user's file, such as a secret that only root may change.
+type foreignLink struct{ dirOwner uint32 }
+
+func (foreignLink) Error() string { return ErrForeign.Error() }
+func (foreignLink) Unwrap() error { return ErrForeign }
 
 // open judges the directory and the file by their descriptors, because their paths can change at any time.
 func open(dir, name string) (fd int, err error) {
@@ -58,7 +70,7 @@ func open(dir, name string) (fd int, err error) {
 		if trusted := file.Uid == directory.Uid || !isLink; trusted && isRegular(file) {
 			return fd, nil
 		}
-		err = ErrForeign
+		err = foreignLink{directory.Uid}
 	}
 	_ = unix.Close(fd) // nothing was written
 	return -1, err

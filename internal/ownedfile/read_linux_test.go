@@ -44,3 +44,29 @@ func TestRootReadsOnlyWhatTheOwnerCouldRead(t *testing.T) {
 		}
 	}
 }
+
+func TestRootReadsALinkedSecretOnlyIfTheOwnerCan(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testenv.Missing(t, testenv.Root, "only root is restricted")
+	}
+	const root, owner = 0, 65534
+	credential, err := credentialOf(owner)
+	testenv.Must(t, err)
+	for name, c := range map[string]struct {
+		group         int
+		mode, dirMode fs.FileMode
+		want          error
+	}{
+		"owner's group":     {int(credential.Gid), 0o440, 0o755, nil},
+		"root's group":      {root, 0o440, 0o755, ErrForeign},
+		"private directory": {int(credential.Gid), 0o444, 0o700, ErrForeign},
+	} {
+		dir, secrets := testenv.PublicDir(t), testenv.PublicDir(t)
+		secret := filepath.Join(secrets, "secret")
+		testenv.Must(t, errors.Join(os.WriteFile(secret, []byte("text"), 0o600), os.Chmod(secret, c.mode), os.Chown(secret, root, c.group),
+			os.Chmod(secrets, c.dirMode), os.Chown(dir, owner, root), os.Symlink(secret, filepath.Join(dir, "file"))))
+		if text, err := Read(dir, "file"); !errors.Is(err, c.want) || (string(text) == "text") != (c.want == nil) {
+			t.Errorf("%s: Read() = %q, %v; want the error %v", name, text, err, c.want)
+		}
+	}
+}

@@ -57,7 +57,7 @@ func TestRootSendsNoLinkedFileAsToken(t *testing.T) {
 
 	address, moved := filepath.Join(dir, "http.json"), filepath.Join(t.TempDir(), "http.json")
 	testenv.Must(t, errors.Join(os.Rename(address, moved), os.Symlink(moved, address)))
-	if got := call(t, nil, nil, "status", "--data-dir", dir); !strings.Contains(got.err, "http.json: it is a link") {
+	if got := call(t, nil, nil, "status", "--data-dir", dir); !strings.Contains(got.err, "http.json: it is a special file, or a link") {
 		t.Errorf("with a linked address: %+v", got)
 	}
 }
