@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// The scripts of the tests. "./manager" is a shell under another name, and so stands for a program that is no shell.
+// The scripts of the tests. "./manager" and "./sudo" are shells under other names, and so stand for programs that are no shells.
 var scripts = map[string]string{
 	// job notes each SIGTERM. It exits soon after one, or finishes when the file "finish" exists.
 	"job": `trap 'echo job-signal >>notes; stop=1' TERM; echo ready >>notes
@@ -22,6 +22,8 @@ var scripts = map[string]string{
 	// pool lets its job finish after SIGTERM.
 	"pool": `trap 'echo pool-signal >>notes; (sleep 0.1; : >finish) &' TERM; ./manager job &
 		until wait; do :; done`,
+	// relay forwards SIGTERM to its command, and waits for it.
+	"relay":    `trap 'kill $!' TERM; "$@" & until wait; do :; done`,
 	"script":   "./manager pool; true",
 	"trapping": "trap : TERM; ./script; true",
 }
@@ -35,7 +37,9 @@ type tree struct {
 
 func startTree(t *testing.T, worker bool, argv ...string) *tree {
 	tr := &tree{t: t, dir: t.TempDir()}
-	testenv.Must(t, os.Symlink("/bin/sh", filepath.Join(tr.dir, "manager")))
+	for _, name := range []string{"manager", "sudo"} {
+		testenv.Must(t, os.Symlink("/bin/sh", filepath.Join(tr.dir, name)))
+	}
 	for name, text := range scripts {
 		testenv.Must(t, os.WriteFile(filepath.Join(tr.dir, name), []byte("#!/bin/sh\n"+text), 0o755))
 	}
@@ -69,6 +73,8 @@ func TestWorkerStopsItsOwnPool(t *testing.T) {
 		"sh -c":                  {"sh", "-c", "./manager pool; true"},
 		"script":                 {"./script"},
 		"scripts that wait":      {"./trapping"},
+		"sudo":                   {"./sudo", "relay", "./manager", "pool"},
+		"scripts under sudo":     {"./sudo", "relay", "./trapping"},
 		"launcher that exits":    {"./manager", "script"},
 		"launcher below a shell": {"sh", "-c", "trap : TERM; ./manager script; until [ -e finish ]; do sleep 0.01; done"},
 		"orphan in the group":    {"sh", "-c", "trap : TERM; (./manager pool &); until [ -e finish ]; do sleep 0.01; done"},
