@@ -185,6 +185,40 @@ func TestAsAppKeepsFurtherDescriptors(t *testing.T) {
 	}
 }
 
+func TestAsAppLeavesBackgroundJobsRunning(t *testing.T) {
+	t.Parallel()
+	s := newRootShell(t)
+	for _, call := range redirections {
+		s.run("rm -f proceed; : >report; chmod 666 report; "+call+"; echo status $?; touch proceed",
+			`{ await proceed; echo finished >report; } >/dev/null 2>&1 &`)
+		s.expect("status 0\r\nprompt> ")
+		testenv.Eventually(t, "the background job of "+call+" finishes", func() bool {
+			report, _ := os.ReadFile(filepath.Join(s.dir, "report"))
+			return string(report) == "finished\n"
+		})
+	}
+}
+
+// An interactive shell has a process group of its own.
+func TestAsAppForwardsASignalOnce(t *testing.T) {
+	t.Parallel()
+	s := newRootShell(t)
+	s.write("job", `trap 'n=$((n+1))' TERM; echo "lsnode $(cut -d' ' -f4 /proc/$PPID/stat)."
+		until [ "$n" ]; do sleep 0.02; done; sleep 0.1; exit $((40+n))`)
+	for _, start := range []string{"exec bash job", "exec bash --norc -i job"} {
+		s.run("app; echo status $?.", start)
+		s.expect("lsnode ")
+		lsnode, err := strconv.Atoi(s.expect("."))
+		testenv.Must(t, err)
+		testenv.Must(t, syscall.Kill(lsnode, syscall.SIGTERM))
+		s.expect("status ")
+		if status := s.expect("."); status != "41" {
+			t.Errorf("%s: the status is %s, want 41 for one signal", start, status)
+		}
+		s.expect("prompt> ")
+	}
+}
+
 func TestAsAppRelaysAllOutputAndTheSize(t *testing.T) {
 	t.Parallel()
 	s := newRootShell(t)
@@ -237,7 +271,7 @@ func TestAsAppFollowsJobControl(t *testing.T) {
 	// The shell reports only the script, which is suspended before lsnode and the command.
 	parent := func(stat string) string { return "/proc/" + statField(stat, 3) + "/stat" }
 	testenv.Eventually(t, "lsnode and the command are suspended", func() bool {
-		return statField(stat, 2) == "T" && statField(parent(stat), 2) == "T"
+		return statField(stat, 2) == "T" && statField(parent(parent(stat)), 2) == "T"
 	})
 	s.press("bg; touch proceed\r")
 	s.expect("background")

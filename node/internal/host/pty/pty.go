@@ -143,6 +143,7 @@ func (t *Terminal) Attach(cmd *exec.Cmd) {
 	if t.supervised {
 		return
 	}
+	addLeader(cmd)
 	attributes.Setctty, attributes.Ctty = true, slices.Index(t.isTerminal[:], true)
 	if attributes.Ctty < 0 { // The command can still prompt for a password on /dev/tty.
 		inherited := inheritedFiles()
