@@ -83,7 +83,7 @@ func TestFileThatIsRebuiltBehindALinkGetsNoOldWAL(t *testing.T) {
 	a.publish(a.green)
 	wantWAL(t, a.blue, false)
 	dbtest.WantRows(t, a.blue, "1 2 3")
-	wantWritable(t, a.blue, true)
+	wantWritable(t, a.blue, false) // an application may still use that path
 
 	rebuilt := otherDatabase(t, "wal")
 	dbtest.SQLite(t, rebuilt, "UPDATE t SET a = 88")
@@ -147,7 +147,7 @@ func TestWALBehindAChangedLink(t *testing.T) {
 		wal, fenced           bool
 		rows, quarantinedRows string
 	}{
-		"unlogged commit": {rows: "1 2 3 4", quarantinedRows: "1 2 3 4", do: func(a alternating) {
+		"unlogged commit": {fenced: true, rows: "1 2 3 4", quarantinedRows: "1 2 3 4", do: func(a alternating) {
 			unloggedCommit(a)
 			accept(a)
 		}},
@@ -161,7 +161,7 @@ func TestWALBehindAChangedLink(t *testing.T) {
 			accept(a)
 			a.switchTo(a.blue)
 		}},
-		"new file does not exist yet": {rows: "1 2 3", do: func(a alternating) {
+		"new file does not exist yet": {fenced: true, rows: "1 2 3", do: func(a alternating) {
 			testenv.Must(a.t, os.Remove(a.green))
 			accept(a)
 		}},

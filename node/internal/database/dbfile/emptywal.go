@@ -24,7 +24,7 @@ func (s *SoleWAL) Empty(ctx context.Context) (err error) {
 	d := s.d
 	files, _ := d.health()
 	if files == reconcile.Replaced && d.relinked == nil { // a deploy may change a link, and restart the node before it notices
-		d.removeWALAtClose(ctx, d.observeRelinked(true))
+		d.removeWALAtClose(ctx, d.observeRelinkedAtStop())
 	}
 	if files != reconcile.Usable {
 		return nil

@@ -32,19 +32,25 @@ type relinkedFile struct {
 	overwritten bool
 }
 
-// observeRelinked returns nil unless a changed link has left the open file behind. A single voter passes sole: the file is
-// then no replica of any cluster, and becomes writable again, so that a job can rebuild it.
-func (d *Database) observeRelinked(sole bool) *relinkedFile {
+// observeRelinked returns nil unless a changed link has left the open file behind. The file is to stay fenced, even on a single
+// voter. An application may have resolved the link at its start, and syncs of the new file would confirm its commits there.
+func (d *Database) observeRelinked() *relinkedFile {
 	f := &relinkedFile{d: d, path: strings.TrimSuffix(d.File.Wal().Name(), "-wal"), mark: sqlitefile.MarkFenced}
 	if !d.History.exists() || !f.leftBehind() {
 		return nil
 	}
-	if sole {
-		f.mark = sqlitefile.MarkWAL
-	}
 	record := d.replica.Record()
 	f.writable = record.Open
 	f.overwritten = record.Odd || d.replica.Overwritten() || f.writtenOutsideSQLite()
+	return f
+}
+
+// observeRelinkedAtStop is [Database.observeRelinked] for a single voter that stops, and so leaves its files writable.
+func (d *Database) observeRelinkedAtStop() *relinkedFile {
+	f := d.observeRelinked()
+	if f != nil {
+		f.mark = sqlitefile.MarkWAL
+	}
 	return f
 }
 
