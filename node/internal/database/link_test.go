@@ -1,6 +1,7 @@
 package database
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -172,6 +173,23 @@ func TestOnlyALinkAtThePathItselfIsRecreated(t *testing.T) {
 			}
 		})
 	}
+	t.Run("link to another link", func(t *testing.T) {
+		t.Parallel()
+		a := newAlternating(t)
+		current := filepath.Join(filepath.Dir(a.path), "current.db")
+		testenv.Must(t, os.Symlink(a.blue, current))
+		a.switchTo("current.db")
+		_, stop := a.leadWithRows()
+		stop()
+		a.restart()
+		testenv.Must(t, errors.Join(os.Remove(a.path), os.Remove(current)))
+		if a.d.RecreateLink(); a.d.CheckVolume() == nil {
+			t.Fatal("the node does not wait for the inner link")
+		}
+		testenv.Must(t, os.Symlink(a.green, current))
+		a.d.RecreateLink()
+		dbtest.WantRows(t, a.path, "77")
+	})
 	t.Run("link to the directory", func(t *testing.T) {
 		t.Parallel()
 		l := newLinked(t)

@@ -6,6 +6,7 @@ package dbfile
 // node's own application would create; see [Database.RecreateLink].
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,6 +33,8 @@ type linkRecord struct {
 	Path    string   `json:"path"`
 	Links   []string `json:"links"`  // Path and its parent directories, as far as they are links
 	Target  string   `json:"target"` // the file to which Path led
+	// Text is the content of the link at Path, which may name a further link. Older versions omit it.
+	Text string `json:"text,omitempty"`
 }
 
 // pathLinks remembers the links through which a database was last opened. It is safe for concurrent use.
@@ -64,9 +67,10 @@ func (p *pathLinks) record() error {
 	}
 	if len(now.Links) > 0 {
 		now.Target = symlink.Resolve(now.Path)
+		now.Text, _ = os.Readlink(now.Path) // fails if only a directory is a link
 	}
 	was := p.load()
-	unchanged := was.Target == now.Target && slices.Equal(was.Links, now.Links)
+	unchanged := was.Target == now.Target && was.Text == now.Text && slices.Equal(was.Links, now.Links)
 	if unchanged || !leadsToFile(now.Path) { // a link may have disappeared since the file was opened
 		return nil
 	}
@@ -109,13 +113,18 @@ func (d *Database) RecreateLink() {
 	if !slices.Contains(r.Links, d.Path) || sqlitedb.Refused(d.CheckVolume()) != AwaitsLink {
 		return
 	}
+	text := cmp.Or(r.Text, r.Target)
+	destination := text
+	if !filepath.IsAbs(text) { // filepath.Join would apply ".." before the links
+		destination = filepath.Dir(d.Path) + string(filepath.Separator) + text
+	}
 	// A file beneath the mount point of an absent volume is not the database.
-	if !leadsToFile(filepath.Dir(d.Path)) || d.Volumes.Check(r.Target) != nil {
+	if !leadsToFile(filepath.Dir(d.Path)) || !leadsToFile(destination) || d.Volumes.Check(r.Target) != nil {
 		return
 	}
-	switch err := os.Symlink(r.Target, d.Path); {
+	switch err := os.Symlink(text, d.Path); {
 	case err == nil:
-		d.Logger.Info("recreated the missing link to the database's file", "database", d.Name, "path", d.Path, "target", r.Target)
+		d.Logger.Info("recreated the missing link to the database's file", "database", d.Name, "path", d.Path, "target", text)
 	case !errors.Is(err, fs.ErrExist):
 		d.Logger.Warn("cannot recreate the missing link to the database's file", "database", d.Name, "error", err)
 	}
