@@ -81,17 +81,25 @@ func (r *Registry) rememberPaths(replicated []string, hasRecordOf func(name, pat
 }
 
 // reviewFlagPathLocked returns the updated entry of a database whose flag is gone. recorded says whether its state describes
-// the file that is now at that flag's path. If the file has moved, another database can take the path without any rename.
+// the file that is now at that flag's path. If the file has moved, another database can take the path without any rename. But if
+// the database has no file elsewhere, the one at that path may be a copy, and the backup stops just the same.
 func (r *Registry) reviewFlagPathLocked(name string, last flagPath, recorded bool) flagPath {
 	file := (&dbfile.Location{Path: last.Path}).FileID()
 	if recorded {
 		last.File = file
 	}
 	hasOldFile := file != dbfile.FileID{} && file == last.File
-	if owner, _ := r.ownerLocked(name, last.Path); owner != "" && hasOldFile && !r.usesLocked(name, last.Path) {
+	mayBeRenamed := hasOldFile || !r.hasFileLocked(name)
+	if owner, _ := r.ownerLocked(name, last.Path); owner != "" && mayBeRenamed && !r.usesLocked(name, last.Path) {
 		last.RenamedTo = owner
 	}
 	return last
+}
+
+// hasFileLocked reports whether a database has a path, and a file there.
+func (r *Registry) hasFileLocked(name string) bool {
+	path, known := r.knownLocked(name)
+	return known && (&dbfile.Location{Path: path}).FileID() != dbfile.FileID{}
 }
 
 // usesLocked reports whether a database still has the file at path.

@@ -11,8 +11,8 @@ import (
 )
 
 // Each case starts a node several times, with the given flags. The node has commits of app and queue. The directory has
-// the files main.db and other.db, and link, which leads to main.db. With "move", main.db is renamed before the start, and a
-// new file takes its path. A database's state describes the file of its flag in the previous run.
+// the files main.db and other.db, and link, which leads to main.db. With "move", main.db is renamed to app.db before the
+// start, and a new file takes its path. A database's state describes the file of its flag in the previous run.
 func TestRenamedFilesAreRemembered(t *testing.T) {
 	for name, c := range map[string]struct {
 		starts []string
@@ -27,8 +27,9 @@ func TestRenamedFilesAreRemembered(t *testing.T) {
 		"found in --db-dir":     {[]string{"app=main.db", "db-dir"}, "app>main"},
 		"old name has a flag":   {[]string{"app=main.db", "live=main.db", "live=main.db app=other.db"}, ""},
 		"back to the old name":  {[]string{"app=main.db", "live=main.db", "app=main.db"}, ""},
-		"file has moved":        {[]string{"app=main.db", "move live=main.db", "live=main.db"}, ""},
-		"file moves later":      {[]string{"app=main.db", "", "move live=main.db"}, ""},
+		"file has moved":        {[]string{"app=main.db", "move db-dir live=main.db", "db-dir live=main.db"}, ""},
+		"file moves later":      {[]string{"app=main.db", "", "move db-dir live=main.db"}, ""},
+		"file is a copy":        {[]string{"app=main.db", "move live=main.db"}, "app>live"},
 		"corrected wrong name":  {[]string{"typo=main.db", "app=main.db"}, ""},
 		"flag removed":          {[]string{"app=main.db queue=other.db", "app=main.db"}, ""},
 		"another file":          {[]string{"app=main.db", "live=other.db"}, ""},
