@@ -12,7 +12,7 @@ import (
 )
 
 // refreshManifestMeta brings the result of [Config.Meta] into the newest manifest, once per term. Only an upload creates the
-// manifest of this epoch, so a database without commits would keep the metadata of an earlier primary.
+// manifest of this epoch, so a database without commits would keep the metadata of an earlier run.
 //
 // The backup is intact without that metadata, so a failure is only logged. The next restorability check retries, unless the
 // store has refused the request.
@@ -28,15 +28,15 @@ func (a *Archiver) refreshManifestMeta(ctx context.Context, s store.Store, d *Da
 	}
 }
 
-// replaceOutdatedMeta rewrites a manifest if it lacks a value of [Config.Meta]. The manifest keeps its content and the name
-// of its primary.
+// replaceOutdatedMeta rewrites a manifest of this node if it lacks a value of [Config.Meta]. The manifest keeps its content.
+// Another node's values stay, because this node may be the misconfigured one: no application has committed here.
 func (a *Archiver) replaceOutdatedMeta(ctx context.Context, s store.Store, d *Database, key string) error {
 	want := a.cfg.Meta(d.name)
 	if len(want) == 0 {
 		return nil
 	}
 	o, err := s.Stat(ctx, key)
-	if err != nil || hasAll(o.Meta, want) {
+	if err != nil || hasAll(o.Meta, want) || layout.NodeName(o.Meta) != a.cfg.Name {
 		return err
 	}
 	text, err := readManifest(ctx, s, key)

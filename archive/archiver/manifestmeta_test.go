@@ -38,9 +38,11 @@ func TestManifestMetaIsUpdatedWithoutACommit(t *testing.T) {
 		failures     []error
 		replacements int32
 		encrypted    bool
+		node         string // of the second term
 	}{
 		"changed":            {meta: after, want: after, replacements: 1},
 		"changed, encrypted": {meta: after, want: after, replacements: 1, encrypted: true},
+		"another node":       {meta: after, want: before, node: "n2"},
 		"unchanged":          {meta: before, want: before},
 		"unknown":            {want: before},
 		"store fails once":   {meta: after, want: after, failures: []error{errTest}, replacements: 2},
@@ -59,6 +61,7 @@ func TestManifestMetaIsUpdatedWithoutACommit(t *testing.T) {
 				w.stop()
 				spy := &replaceSpy{key: key, failures: c.failures}
 				w.meta, w.wrap = c.meta, func(s store.Store) store.Store { spy.Store = s; return spy }
+				w.name = c.node
 				w.newTerm(testPolicy())
 				time.Sleep(3 * proveIdleEach)
 				o, err := w.open(w.sealKeys).Stat(w.t.Context(), key)

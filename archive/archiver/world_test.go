@@ -48,6 +48,7 @@ type world struct {
 	hold      walstream.Epoch               // Config.Hold of those archivers
 	registry  Registry                      // Config.Registry of those archivers
 	meta      store.Meta                    // the result of their Config.Meta
+	name      string                        // Config.Name of the next term
 	tellDelay time.Duration                 // how long a progress report takes; set it before the first term
 	log       *txlog.Log
 	epoch     walstream.Epoch
@@ -245,7 +246,7 @@ func (w *world) start(p Policy) {
 		Hold: w.hold, Registry: w.registry, SchemaRenewal: w.SchemaRenewal, OpenWatched: w.OpenWatched, ReadCurrent: w.ReadCurrent,
 		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
 		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
-		Meta: func(string) store.Meta { return meta },
+		Name: w.name, Meta: func(string) store.Meta { return meta },
 		Agree: func(string, time.Time) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()
