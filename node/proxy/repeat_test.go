@@ -198,6 +198,8 @@ func TestFailedUpdateOfASessionIsRepeated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	r.AddCookie(&http.Cookie{Name: CookieSeen})
+	w.client().send(r).want(t, http.StatusBadRequest, "n2 is read-only")
 	r.AddCookie(&http.Cookie{Name: "sessionid", Value: "1"})
 	w.client().send(r).want(t, http.StatusOK, "n1 cached")
 }
