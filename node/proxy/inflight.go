@@ -75,4 +75,7 @@ func (f *inFlight) wait(ctx context.Context) {
 
 // Settle waits until the local application has finished all write requests from this proxy, or ctx is done. The
 // caller must first stop the node from accepting new writes.
-func (p *Proxy) Settle(ctx context.Context) { p.writes.wait(ctx) }
+func (p *Proxy) Settle(ctx context.Context) {
+	p.settleBegun.Notify()
+	p.writes.wait(ctx)
+}

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/walstream/notify"
@@ -52,6 +53,8 @@ type slowRepeats struct {
 	waiting int
 	limit   slowLimit
 	ended   notify.Notifier // notified when running shrinks
+
+	abandoned atomic.Bool // a repetition continues without its client
 }
 
 // begin blocks until a repetition may run, and reports whether it may. It fails if ctx is done first, or if maxWaiters
@@ -106,10 +109,16 @@ func (s *slowRepeats) end(path string, failed bool) {
 	s.ended.Notify()
 }
 
+// abandon reports whether a repetition may continue although its client has left. If so, the caller must call release when
+// that repetition ends. One is enough to learn that the page fails; more would pile up in an application that cancels its work.
+func (s *slowRepeats) abandon() (release func(), ok bool) {
+	return func() { s.abandoned.Store(false) }, s.abandoned.CompareAndSwap(false, true)
+}
+
 // runSlowRepeat is [delivery.run] for a slow repetition on the primary.
 //
-// The repetition continues until the response header arrives, even if the client has left. Most applications keep their worker
-// busy in that case, and the status shows whether the limit is needed.
+// One repetition at a time continues until the response header arrives, even if its client has left. Most applications keep
+// their worker busy in that case, and the status shows whether the limit is needed.
 func (t *delivery) runSlowRepeat(r *http.Request) (Outcome, error) {
 	path := r.URL.Path
 	wait, cancel := context.WithTimeout(r.Context(), t.p.cfg.Rules.Hold)
@@ -127,12 +136,20 @@ func (t *delivery) runSlowRepeat(r *http.Request) (Outcome, error) {
 	}
 	defer func() { end(t.sent) }() // an application that has received the request may have crashed on it
 	t.onStatus = func(status int) { end(status >= http.StatusInternalServerError || mayBeRefusedWrite(r, status)) }
+	draining, settling := t.p.drainBegun.Next(), t.p.settleBegun.Next()
 	r, release := delayCancel(r, func(ctx context.Context) {
-		select {
-		case <-ended:
-		case <-time.After(slowLimitPeriod): // an application that never responds must not keep the turn
-		case <-ctx.Done():
+		if release, ok := t.p.slowRepeats.abandon(); ok {
+			defer release()
+			select {
+			case <-time.After(slowLimitPeriod): // an application that never responds must not keep the turn
+				end(true)
+			case <-draining:
+			case <-settling:
+			case <-ended:
+			case <-ctx.Done():
+			}
 		}
+		end(false) // a canceled request is no evidence
 	})
 	defer release()
 	t.began = time.Now()

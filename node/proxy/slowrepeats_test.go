@@ -178,6 +178,36 @@ func TestSlowRepeatKeepsItsTurnAfterItsClientHasLeft(t *testing.T) {
 	}
 }
 
+func TestAbandonedSlowRepeatsNeitherPileUpNorDelayAHandover(t *testing.T) {
+	for name, handOver := range map[string]func(*Proxy){
+		"switchover": func(p *Proxy) { p.Settle(t.Context()) },
+		"deploy":     func(p *Proxy) { p.Drain(t.Context())() },
+	} {
+		s := newSlowSite(t, time.Hour)
+		primary := s.node("n1").proxy
+		running := func(want int) {
+			t.Helper()
+			testenv.Eventually(t, name+": the abandoned repetitions end", func() bool {
+				primary.slowRepeats.mu.Lock()
+				defer primary.slowRepeats.mu.Unlock()
+				return len(primary.slowRepeats.running) == want
+			})
+		}
+		crawler, leave := context.WithCancel(t.Context())
+		for range 3 {
+			s.repeat(crawler)
+		}
+		s.await(3, 0)
+		leave()
+		running(1)
+		handOver(primary)
+		running(0)
+		if limit := primary.slowRepeats.limit; limit != (slowLimit{}) {
+			t.Errorf("%s: a canceled repetition counts as a failure: %+v", name, limit)
+		}
+	}
+}
+
 func TestSlowReadWithoutATurnGetsTheFollowersResponse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a slow page")
