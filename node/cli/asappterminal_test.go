@@ -257,6 +257,14 @@ func TestCtrlCEndsTheCallingScript(t *testing.T) {
 	if got, want := s.expect("."), "1 received"; got != want {
 		t.Errorf("the script reports %q, want %q", got, want)
 	}
+
+	s.run("trap 'signal=quit' QUIT; app; echo status $? $signal.", `trap 'exit 1' QUIT; ulimit -c 0; echo ready; await never`)
+	s.expect("ready")
+	s.press("\x1c")
+	s.expect("status ")
+	if got, want := s.expect("."), "1 quit"; got != want {
+		t.Errorf("after Ctrl-\\, the script reports %q, want %q", got, want)
+	}
 }
 
 func TestAsAppFollowsJobControl(t *testing.T) {
@@ -275,6 +283,8 @@ func TestAsAppFollowsJobControl(t *testing.T) {
 	})
 	s.press("bg; touch proceed\r")
 	s.expect("background")
+	// sudo, too, grants its terminal only to a job that is suspended.
+	testenv.Eventually(t, "the prompt suspends lsnode", func() bool { return statField(parent(parent(stat)), 2) == "T" })
 	s.press("echo $((6*7)); fg\r")
 	s.expect("42")
 	s.awaitRaw()

@@ -69,9 +69,9 @@ func (c *onPrimaryCmd) Run(a *app) error {
 func (r *onPrimaryRun) finish() {
 	r.app.interrupted = r.last != nil && r.last.interrupted()
 	// A shared terminal would have signaled the calling script too, even if the command handles Ctrl-C.
-	if pressedCtrlC := r.terminal.Close(); pressedCtrlC {
-		signal.Ignore(syscall.SIGINT) // the command's status decides how lsnode exits
-		_ = syscall.Kill(0, syscall.SIGINT)
+	if keySignal := r.terminal.Close(); keySignal != 0 {
+		signal.Ignore(keySignal) // the command's status decides how lsnode exits
+		_ = syscall.Kill(0, keySignal)
 	}
 }
 

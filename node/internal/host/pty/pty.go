@@ -175,21 +175,21 @@ func (t *Terminal) Start(pid int) {
 // Raw reports whether the caller's own messages need a carriage return before each line feed.
 func (t *Terminal) Raw() bool { return t != nil && t.outer.exclusive }
 
-// Close relays the remaining output, restores the outer terminal, and cuts off any process that the command has left behind. It
-// reports whether the user has pressed Ctrl-C, which then has reached the command but not the rest of the caller's job.
-func (t *Terminal) Close() (interrupted bool) {
+// Close relays the remaining output, restores the outer terminal, and cuts off any process that the command has left behind. If
+// the user has pressed Ctrl-C or Ctrl-\, it returns that signal, which has reached the command but not the rest of the caller's job.
+func (t *Terminal) Close() (keySignal unix.Signal) {
 	if t == nil {
-		return false
+		return 0
 	}
 	if t.relay != nil {
-		interrupted = t.relay.stop()
+		keySignal = t.relay.stop()
 	}
 	t.hangUp()
 	t.outer.close()
 	// These descriptors may be invalid if Open has failed, and buffer nothing.
 	_ = unix.Close(t.probe)
 	_ = t.slave.Close()
-	return interrupted
+	return keySignal
 }
 
 // hangUp makes the inner terminal unusable. The command gets SIGHUP.

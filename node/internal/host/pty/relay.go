@@ -30,10 +30,10 @@ type relay struct {
 	stopping    chan struct{}
 	done        chan struct{}
 	suspends    chan os.Signal
-	wanted      bool      // the command has wanted input
-	unreadSince time.Time // when the outer terminal last had no unread line
-	pending     []byte    // input for which the inner terminal has had no room yet
-	interrupted bool      // Ctrl-C has sent SIGINT to the command
+	wanted      bool        // the command has wanted input
+	unreadSince time.Time   // when the outer terminal last had no unread line
+	pending     []byte      // input for which the inner terminal has had no room yet
+	keySignal   unix.Signal // the last signal that Ctrl-C or Ctrl-\ has sent to the command, or 0
 	buffer      [chunkSize]byte
 }
 
@@ -47,11 +47,11 @@ func startRelay(t *Terminal, pid int) *relay {
 	return r
 }
 
-func (r *relay) stop() (interrupted bool) {
+func (r *relay) stop() (keySignal unix.Signal) {
 	close(r.stopping)
 	<-r.done
 	signal.Stop(r.suspends)
-	return r.interrupted
+	return r.keySignal
 }
 
 func (r *relay) run() {
@@ -119,6 +119,9 @@ func (r *relay) observe() {
 		}
 	case !r.outer.inForeground():
 		r.outer.release()
+		if !r.supervised && r.wantsInput() {
+			r.outer.awaitForeground()
+		}
 		r.unreadSince = time.Now()
 	case !r.outer.taken():
 		// A command that waits in poll(2) shows no sign of wanting input.
@@ -136,7 +139,10 @@ func (r *relay) readKeys() {
 	n, _ := unix.Read(r.outer.keyboard, r.buffer[:]) // observe notices a hangup
 	keys := r.buffer[:max(n, 0)]
 	if r.signalKey(keys, unix.VINTR) >= 0 {
-		r.interrupted = true
+		r.keySignal = unix.SIGINT
+	}
+	if r.signalKey(keys, unix.VQUIT) >= 0 {
+		r.keySignal = unix.SIGQUIT
 	}
 	if i := r.signalKey(keys, unix.VSUSP); i >= 0 {
 		keys = keys[:i]
