@@ -121,6 +121,24 @@ func TestWorkersChildThatStartsDuringTheStopGetsSIGTERM(t *testing.T) {
 	tr.finish(time.Time{})
 }
 
+func TestWorkersLastJobKeepsTheHelperThatItStarts(t *testing.T) {
+	const worker = `trap '(./manager job &)' TERM; echo ready >>notes; until [ -e exit ]; do sleep 0.01; done`
+	for _, argv := range [][]string{{"./manager", "-c", worker}, {"sh", "-c", `./manager -c "$0"; true`, worker}} {
+		tr := startTree(t, true, argv...)
+		tr.Terminate()
+		testenv.Eventually(t, "the helper starts", func() bool { return tr.notes() == "ready ready" })
+		signaled := len(tr.terminated)
+		if tr.Step(time.Time{}) || len(tr.terminated) > signaled {
+			t.Fatalf("%s: the helper got SIGTERM while the job may need it", argv[0])
+		}
+		testenv.Must(t, os.WriteFile(filepath.Join(tr.dir, "exit"), nil, 0o644))
+		tr.finish(time.Time{})
+		if got, want := tr.notes(), "job-signal ready ready"; got != want {
+			t.Errorf("%s: the processes noted %q, want %q", argv[0], got, want)
+		}
+	}
+}
+
 func TestWorkersDaemonOutlastsTheFirstProcess(t *testing.T) {
 	tr := startTree(t, true, "./manager", "-c", "trap '' TERM; until [ -e exit ]; do sleep 0.01; done & echo ready >>notes; wait")
 	daemon := exec.Command("sleep", "1000")
