@@ -12,6 +12,9 @@ import (
 	"github.com/lsnode/lsnode/internal/network"
 )
 
+// maintenanceTimeout limits how long [Supervisor.noteMaintenance] delays a command. A local refusal takes no time.
+const maintenanceTimeout = 250 * time.Millisecond
+
 // outageProbe observes the first proxy's target while a handover waits for commands. At a reboot, the service manager stops
 // an application that has its own service, and the site is then down until another host is primary.
 type outageProbe struct {
@@ -23,9 +26,10 @@ type outageProbe struct {
 }
 
 // awaitOutage returns true once the first proxy's target has refused connections, or returned only status 502, for
-// shortStop. A slow response is no evidence, because a job may cause it. It returns false when ctx is done, or without a proxy.
+// shortStop. A slow response is no evidence, because a job may cause it. It returns false when ctx is done, without a proxy,
+// or during maintenance.
 func (a *Supervisor) awaitOutage(ctx context.Context) bool {
-	if len(a.Config.Proxies) == 0 {
+	if len(a.Config.Proxies) == 0 || a.maintenance.Load() {
 		return false
 	}
 	probe := outageProbe{app: a, target: a.Config.Proxies[0].Target}
@@ -33,6 +37,19 @@ func (a *Supervisor) awaitOutage(ctx context.Context) bool {
 		down := probe.isDown(ctx)
 		return !a.targetResponded.Swap(false) && down
 	})
+}
+
+// noteMaintenance records whether an application in its own service is already stopped when a command starts. The operator has
+// then probably stopped it for that command, on all hosts, so that a quicker handover would end no outage.
+func (a *Supervisor) noteMaintenance(ctx context.Context) {
+	if len(a.Config.Proxies) == 0 || a.Config.Exec != "" {
+		return
+	}
+	conn, err := network.From(ctx).Dial(ctx, net.Dialer{Timeout: maintenanceTimeout}, a.Config.Proxies[0].Target)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	a.maintenance.Store(errors.Is(err, syscall.ECONNREFUSED))
 }
 
 // awaitSteady polls a condition until it has held for shortStop. It returns false if ctx is done first.

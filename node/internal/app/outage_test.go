@@ -8,6 +8,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/role"
+	"github.com/lsnode/lsnode/node/proxy"
 )
 
 func TestOutageMustLastWithoutABreak(t *testing.T) {
@@ -24,6 +28,18 @@ func TestOutageMustLastWithoutABreak(t *testing.T) {
 			t.Error("a working site counts as down")
 		}
 	})
+}
+
+func TestApplicationThatWasStoppedBeforeTheCommandIsNoOutage(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	a := &Supervisor{Roles: &role.Roles{Config: &config.Config{Proxies: []proxy.Route{{Target: server.Listener.Addr().String()}}}}}
+	if a.noteMaintenance(t.Context()); a.maintenance.Load() {
+		t.Error("a running application counts as stopped for maintenance")
+	}
+	server.Close()
+	if a.noteMaintenance(t.Context()); a.awaitOutage(t.Context()) {
+		t.Error("the maintenance counts as an outage")
+	}
 }
 
 func TestOutageProbeCountsOnlyRefusalsAndBadGateways(t *testing.T) {

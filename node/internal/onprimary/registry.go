@@ -41,7 +41,9 @@ type Config struct {
 	// at the next heartbeat.
 	Changed func() <-chan struct{}
 	// TermOver returns a channel that is closed once this node's term of the given epoch has ended.
-	TermOver    func(epoch uint64) <-chan struct{}
+	TermOver func(epoch uint64) <-chan struct{}
+	// OnCommand, unless it is nil, is called before an admitted command other than a worker starts.
+	OnCommand   func(context.Context)
 	StopTimeout time.Duration // --exec-stop-timeout
 	Logger      *slog.Logger
 }
@@ -86,6 +88,9 @@ func (r *Registry) Serve(ctx context.Context, req Request, send func(Step) error
 		c, reason := r.admit(req, role)
 		if c != nil {
 			defer r.update(func() { r.running = slices.DeleteFunc(r.running, func(o *command) bool { return o == c }) })
+			if !req.Worker && r.config.OnCommand != nil {
+				r.config.OnCommand(ctx)
+			}
 			return r.attend(ctx, c, send)
 		}
 		awaitsPromotion := role.Promoting && time.Since(began) < promotionWait
