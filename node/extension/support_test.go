@@ -35,6 +35,9 @@ func TestSecondConnectionIsRefusedOnlyIfItSharesAWritableFile(t *testing.T) {
 		{"shared memory", "file::memory:?cache=shared", "", false},
 		{"shared memory with a name", "file:FILE?mode=memory&cache=shared", "", false},
 		{"attached shared file", "file:FILE.other", "file:FILE?cache=shared", true},
+		{"shared immutable file", "file:FILE?immutable=1&cache=shared", "", false},
+		{"attached read-only file", "file:FILE.other", "file:FILE?mode=ro&cache=shared", false},
+		{"shared file beside a read-only one", "file:FILE.other?cache=shared", "file:FILE?mode=ro&cache=shared", true},
 		{"attached shared memory", "file:FILE", "file::memory:?cache=shared", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -17,26 +17,33 @@ static int has_option(const char *path, const char *name, const char *value) {
 	return found && strcmp(found, value) == 0;
 }
 
+/* is_read_only reports whether the URI that opened a database's cache rules out writes. */
+static int is_read_only(const char *path) {
+	return has_option(path, "mode", "ro") || has_option(path, "immutable", "1") || has_option(path, "immutable", "true");
+}
+
 /* shares_writable_file reports whether another connection uses the cache of a database file that can be written.
 **
-** SQLite reports sharing only for the connection as a whole. Sharing a database in memory is harmless, so if the
-** connection has one, only the file's URI counts. Otherwise, this function also detects SQLITE_OPEN_SHAREDCACHE and
-** sqlite3_enable_shared_cache. */
+** SQLite reports sharing only for the connection as a whole. Sharing a database in memory or a read-only file is
+** harmless, so if either may explain the report, only the writable files' URIs count. Otherwise, this function also
+** detects SQLITE_OPEN_SHAREDCACHE and sqlite3_enable_shared_cache. */
 static int shares_writable_file(sqlite3 *db) {
 	enum { TEMP = 1 }; /* the index of the temporary database, which is never shared */
 	const char *schema;
-	int in_memory = 0, writable = 0, requested = 0;
+	int explained = 0, writable = 0, requested = 0;
 	if (!shares_any_cache(db)) return 0;
 	for (int i = 0; (schema = schema_name(db, i)) != NULL; i++) {
 		const char *path = sqlite3_db_filename(db, schema);
 		if (!path || !path[0] || has_option(path, "vfs", "memdb")) { /* older versions return a path for memdb */
-			in_memory |= i != TEMP;
-		} else if (!has_option(path, "mode", "ro")) {
+			explained |= i != TEMP;
+		} else if (is_read_only(path)) {
+			explained |= has_option(path, "cache", "shared");
+		} else {
 			writable = 1;
 			requested |= has_option(path, "cache", "shared");
 		}
 	}
-	return in_memory ? requested : writable;
+	return explained ? requested : writable;
 }
 
 const char *unsupported(sqlite3 *db) {
