@@ -41,7 +41,7 @@ func (a *Supervisor) noteDeploy() (end func()) {
 	a.notes.release.Store(nil)
 	a.notes.failure.Store(nil)
 	a.notes.requestedRole.Store(false)
-	deactivate := a.primaryDeploy.begin()
+	deactivate := a.primaryDeploy.begin(a.epoch())
 	a.observeDeploy()
 	return func() {
 		a.observeDeploy()

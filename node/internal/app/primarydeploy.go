@@ -11,16 +11,19 @@ import (
 type primaryDeploy struct {
 	mu     sync.Mutex
 	active bool // a deploy is restarting the application; guarded by mu
+	// firstEpoch is the epoch in which this node was primary when the latest deploy began, or 0. It is guarded by mu.
+	firstEpoch uint64
 	// epoch is the last epoch in which this node was primary during the latest deploy, or 0. It is guarded by mu.
 	epoch uint64
 	state *state.State // see [Supervisor.Deployed]; guarded by mu
 }
 
-// begin records the start of a deploy. The caller must call end when the deploy is over.
-func (d *primaryDeploy) begin() (end func()) {
+// begin records the start of a deploy, given the epoch in which this node is primary, or 0. The caller must call end when the
+// deploy is over.
+func (d *primaryDeploy) begin(epoch uint64) (end func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.active, d.epoch = true, 0
+	d.active, d.firstEpoch, d.epoch = true, epoch, 0
 	return func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -28,20 +31,20 @@ func (d *primaryDeploy) begin() (end func()) {
 	}
 }
 
-// observe updates and returns the record. The arguments are the epoch in which this node is primary, or 0, and a function
+// observe updates the record, and returns firstEpoch and state. The arguments are the epoch in which this node is primary, or 0, and a function
 // that returns the cluster's state.
-func (d *primaryDeploy) observe(epoch uint64, current func() *state.State) (deployEpoch uint64, deployed *state.State) {
+func (d *primaryDeploy) observe(epoch uint64, current func() *state.State) (firstEpoch uint64, deployed *state.State) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.active && epoch > d.epoch {
 		d.epoch, d.state = epoch, current()
 	}
-	return d.epoch, d.state
+	return d.firstEpoch, d.state
 }
 
 // observeDeploy calls [primaryDeploy.observe]. Each reader does so itself, because it may learn of a promotion before the
 // deploy does.
-func (a *Supervisor) observeDeploy() (epoch uint64, deployed *state.State) {
+func (a *Supervisor) observeDeploy() (firstEpoch uint64, deployed *state.State) {
 	return a.primaryDeploy.observe(a.epoch(), func() *state.State { return a.Cluster.State() })
 }
 

@@ -17,12 +17,14 @@ func TestDeployCountsAsThePrimarysFromAPromotionDuringIt(t *testing.T) {
 		}
 	}
 	expect("without a deploy", 1, 0, 0)
-	end := d.begin()
+	end := d.begin(0)
 	expect("on a follower", 0, 0, 0)
-	expect("after a promotion", 3, 3, 3)
-	expect("after a demotion", 0, 3, 3)
+	expect("after a promotion", 3, 0, 3)
+	expect("after a demotion", 0, 0, 3)
 	end()
-	expect("after a later promotion", 5, 3, 3)
-	d.begin()()
+	expect("after a later promotion", 5, 0, 3)
+	d.begin(0)()
 	expect("after a follower's deploy", 7, 0, 3)
+	d.begin(9)
+	expect("on the primary", 9, 9, 9)
 }
