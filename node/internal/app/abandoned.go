@@ -3,19 +3,35 @@ package app
 import (
 	"context"
 	"errors"
+	"reflect"
+	"sync"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 var errReplaced = errors.New("a later restart has replaced this one, whose caller had disconnected")
 
 // abandonment lets a restart replace one whose caller has disconnected. A restart outlives its caller, so that a dropped
 // connection does not disturb a deploy. But an operator who interrupts the deploy of a hanging release must be able to go back
-// before that deploy times out.
+// before that deploy times out. A repetition with the same settings waits instead, because the application may be migrating.
 type abandonment struct {
 	callers    atomic.Int32 // disconnected callers whose restarts of this host have not ended
-	successors atomic.Int32 // restarts that wait for such a restart to end
+	successors atomic.Int32 // restarts that wait to replace such a restart
+	// target is the release of the running restart, or nil until that has read its settings.
+	target atomic.Pointer[release]
+}
+
+// release holds the settings that a restart applies.
+type release struct {
+	program        child.Program
+	worker, health string
+}
+
+func releaseOf(cfg config.Config, program child.Program) *release {
+	return &release{program: program, worker: cfg.ExecPrimary, health: cfg.ExecHealth}
 }
 
 // watch counts the caller as disconnected from the end of ctx until stop is called.
@@ -35,18 +51,25 @@ func (b *abandonment) abandoned() bool { return b.callers.Load() > 0 }
 func (b *abandonment) replaced() bool { return b.abandoned() && b.successors.Load() > 0 }
 
 // acquire sets restarting, and reports whether it has done so. It waits only for an abandoned restart, until ctx is done.
-func (b *abandonment) acquire(ctx context.Context, restarting *atomic.Bool) bool {
+// It replaces that restart unless next returns the same release.
+func (b *abandonment) acquire(ctx context.Context, restarting *atomic.Bool, next func() *release) bool {
+	next = sync.OnceValue(next)
 	for {
 		abandoned := b.abandoned() // first, because the restart ends before its caller stops counting
 		if restarting.CompareAndSwap(false, true) {
+			b.target.Store(nil)
 			return true
 		}
 		if !abandoned {
 			return false
 		}
-		b.successors.Add(1)
+		var replaces int32
+		if !reflect.DeepEqual(b.target.Load(), next()) {
+			replaces = 1
+		}
+		b.successors.Add(replaces)
 		again := backoff.Sleep(ctx, restartPollInterval)
-		b.successors.Add(-1)
+		b.successors.Add(-replaces)
 		if !again {
 			return false
 		}

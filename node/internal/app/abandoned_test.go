@@ -37,6 +37,11 @@ func TestRestartReplacesAbandonedRestart(t *testing.T) {
 	if !f.restarting.Load() {
 		t.Fatal("the disconnection alone has ended the restart")
 	}
+	// A repetition waits, because the application may be migrating.
+	if result := f.restart(20*restartPollInterval, never); result.Error != errRestarting.Error() || !f.restarting.Load() {
+		t.Fatalf("a restart with the same settings has replaced the abandoned one: %+v", result)
+	}
+	f.next.Exec += "0"
 	second := make(chan rollout.Result, 1)
 	go func() { second <- f.restart(time.Minute, never) }()
 	if result := <-first; !strings.Contains(result.Error, errReplaced.Error()) {
