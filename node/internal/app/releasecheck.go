@@ -14,6 +14,9 @@ import (
 // ErrServerError means that a new release persistently responds with a server error where the previous one did not.
 var ErrServerError = errors.New("the new release responds with a server error")
 
+// warmUpPatience is shorter than the wait of "lsnode setup --await", which restores nothing after a timeout.
+const warmUpPatience = 75 * time.Second
+
 // ReleaseCheck compares a new release's response to the health check with the previous release's. It is for a release that
 // starts together with its node, which has then forgotten the previous response. The zero value accepts every response.
 type ReleaseCheck struct {
@@ -42,8 +45,16 @@ func NewReleaseCheck(ctx context.Context, cfg config.Config) ReleaseCheck {
 	return ReleaseCheck{check: check}
 }
 
+// patience returns how long server errors must last. An application may fail its own health page on purpose while it warms up.
+func (c *ReleaseCheck) patience() time.Duration {
+	if c.check.implicit {
+		return errorPatience
+	}
+	return warmUpPatience
+}
+
 // Poll requests the page, and returns an error for a server error. That error wraps [ErrServerError] once such responses
-// have lasted for errorPatience, unless their status is typical of a server that is still loading. Silence is no error,
+// have lasted for [ReleaseCheck.patience], unless their status is typical of a server that is still loading. Silence is no error,
 // because the application may not be meant to run on this host.
 func (c *ReleaseCheck) Poll(ctx context.Context) error {
 	if c.check.url == "" {
@@ -59,7 +70,7 @@ func (c *ReleaseCheck) Poll(ctx context.Context) error {
 		c.errorsSince = time.Time{}
 	case c.errorsSince.IsZero():
 		c.errorsSince = time.Now()
-	case time.Since(c.errorsSince) >= errorPatience:
+	case time.Since(c.errorsSince) >= c.patience():
 		return fmt.Errorf("%w: the health check gets status %d", ErrServerError, status)
 	}
 	if failed {

@@ -36,6 +36,12 @@ func TestReleaseCheckCondemnsOnlyANewAndLastingServerError(t *testing.T) {
 			status.Store(c.next)
 			first := check.Poll(t.Context())
 			check.errorsSince = check.errorsSince.Add(-errorPatience)
+			if cfg.ExecHealth != "" {
+				if err := check.Poll(t.Context()); errors.Is(err, ErrServerError) {
+					t.Errorf("%+v: the application has no time to warm up", c)
+				}
+				check.errorsSince = check.errorsSince.Add(-warmUpPatience)
+			}
 			later := check.Poll(t.Context())
 			if (first != nil) != c.waits || errors.Is(first, ErrServerError) || errors.Is(later, ErrServerError) != c.broken {
 				t.Errorf("%q, %+v: first %v, later %v", cfg.ExecHealth, c, first, later)
