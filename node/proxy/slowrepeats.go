@@ -147,6 +147,7 @@ func (t *delivery) runSlowRepeat(r *http.Request) (Outcome, error) {
 			case <-settling:
 			case <-ended:
 			case <-ctx.Done():
+				return // the handler records the outcome
 			}
 		}
 		end(false) // a canceled request is no evidence
