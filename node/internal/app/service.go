@@ -17,7 +17,8 @@ const serviceProbeInterval = 5 * time.Second
 
 // ServiceRemedy is the advice for [Faults].Service.
 const ServiceRemedy = "start or repair the application there, or end its maintenance mode; " +
-	"this causes no failover, so on the primary you can also run lsnode switchover"
+	"if it runs only on the primary, remove --exec-health; " +
+	"this problem causes no failover, so on the primary you can also run lsnode switchover"
 
 // serviceFailure describes a health page that has failed for targetGrace.
 type serviceFailure struct {

@@ -74,9 +74,10 @@ func Warning(paths []string) string {
 	if len(paths) > maxListed {
 		files += fmt.Sprintf(" and %d more", len(paths)-maxListed)
 	}
-	return "the application seems to use the SQLite " + files + ", which lsnode neither replicates nor backs up; " +
+	return "the application seems to use the SQLite " + files + ", which this cluster neither replicates nor backs up; " +
 		"if the application's database path is wrong, correct it and deploy again; " +
-		"otherwise, unless a file is a cache, add it on every host with --db NAME=PATH, or a whole directory with --db-dir"
+		"otherwise, unless a file is a cache, a backup or another program's, " +
+		"add it on every host with --db NAME=PATH, or a whole directory with --db-dir"
 }
 
 // search holds the state of one call of [Application.Find].
