@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/role"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/proxy"
 )
 

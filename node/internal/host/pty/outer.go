@@ -62,11 +62,11 @@ func (o *outer) awaitForeground() {
 // hasUnreadLine reports whether the user has entered a visible line that no program has read.
 func (o *outer) hasUnreadLine() bool {
 	modes, err := o.modes()
-	return err == nil && echoesLines(modes) && o.readable()
+	return err == nil && echoesLines(modes) && readable(o.keyboard)
 }
 
-func (o *outer) readable() bool {
-	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(o.keyboard), Events: unix.POLLIN}}, 0)
+func readable(fd int) bool {
+	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 	return n > 0
 }
 
@@ -80,7 +80,7 @@ func (o *outer) take() (typedAhead []byte) {
 		return nil
 	}
 	line := make([]byte, chunkSize)
-	for saved.Lflag&unix.ICANON != 0 && len(typedAhead) < chunkSize && o.readable() {
+	for saved.Lflag&unix.ICANON != 0 && len(typedAhead) < chunkSize && readable(o.keyboard) {
 		n, err := unix.Read(o.keyboard, line)
 		if err != nil {
 			break

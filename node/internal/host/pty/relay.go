@@ -81,6 +81,9 @@ func (r *relay) step() {
 	output := r.readOutput()
 	r.observe() // before a password's prompt appears
 	r.show(output)
+	if r.needsForeground() {
+		r.outer.awaitForeground()
+	}
 	fds := []unix.PollFd{{Fd: int32(r.master), Events: unix.POLLIN}, {Fd: -1, Events: unix.POLLIN}}
 	if len(r.pending) > 0 {
 		fds[0].Events |= unix.POLLOUT
@@ -95,6 +98,11 @@ func (r *relay) step() {
 		n, _ := unix.Write(r.master, r.pending) // the next step retries the rest
 		r.pending = r.pending[max(n, 0):]
 	}
+}
+
+// needsForeground reports whether a background job's command wants input, and its prompt has been shown.
+func (r *relay) needsForeground() bool {
+	return !r.supervised && !r.outer.inForeground() && r.wantsInput() && !readable(r.master)
 }
 
 func (r *relay) readOutput() []byte {
@@ -119,9 +127,6 @@ func (r *relay) observe() {
 		}
 	case !r.outer.inForeground():
 		r.outer.release()
-		if !r.supervised && r.wantsInput() {
-			r.outer.awaitForeground()
-		}
 		r.unreadSince = time.Now()
 	case !r.outer.taken():
 		// A command that waits in poll(2) shows no sign of wanting input.
