@@ -17,6 +17,7 @@ import (
 const (
 	ioctlFiemap     = 0xc020660b
 	fiemapSync      = 0x1
+	extentDelayed   = 0x4
 	extentUnwritten = 0x800
 )
 
@@ -31,7 +32,10 @@ type extent struct {
 	flags, _, _, _         uint32
 }
 
-// Unwritten reports whether f has cached data in blocks that ext4 or XFS has allocated but never written. Unlike
+// isEmptyOnDisk reports whether no write to the extent has reached the disk yet.
+func (e extent) isEmptyOnDisk() bool { return e.flags&(extentDelayed|extentUnwritten) != 0 }
+
+// Unwritten reports whether f has cached data in blocks that ext4 or XFS has reserved but never written. Unlike
 // [Differs], it misses failed overwrites, but it reads no data from the disk and opens no descriptor.
 func Unwritten(f *os.File) (bool, error) {
 	var fs unix.Statfs_t
@@ -48,7 +52,7 @@ func Unwritten(f *os.File) (bool, error) {
 			return false, err
 		}
 		for _, e := range extents {
-			if from = e.start + e.length; e.flags&extentUnwritten == 0 {
+			if from = e.start + e.length; !e.isEmptyOnDisk() {
 				continue
 			}
 			if hides, err := hidesData(f, e.start, min(from, info.Size())); hides || err != nil {
@@ -59,7 +63,7 @@ func Unwritten(f *os.File) (bool, error) {
 	return false, nil
 }
 
-// hidesData reports whether a range has cached data whose extent stays unwritten after the dirty pages are written.
+// hidesData reports whether a range has cached data whose extent stays empty after the dirty pages are written.
 func hidesData(f *os.File, from, to int64) (bool, error) {
 	block := make([]byte, blockSize)
 	for found := 0; from < to; {
@@ -73,7 +77,7 @@ func hidesData(f *os.File, from, to int64) (bool, error) {
 				return false, err
 			}
 		}
-		if len(extents) == 0 || extents[0].flags&extentUnwritten == 0 {
+		if len(extents) == 0 || !extents[0].isEmptyOnDisk() {
 			from, found = from+blockSize, 0
 		} else if found++; found == confirmations {
 			return true, nil

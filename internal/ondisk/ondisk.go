@@ -4,7 +4,8 @@
 //
 // If Linux cannot write a page, it reports the error once and keeps the page cached as clean. A process that starts later
 // reads the data, and its fsyncs succeed, but a power failure destroys the page. On ext4, even writing the page again
-// does not help if its block was new: the extent stays marked as unwritten, and reads as zeros.
+// does not help if its block was new: the extent stays marked as unwritten, and reads as zeros. Linux 7.3 shows such
+// an extent as a delayed allocation instead.
 //
 // Other processes may write to a file during a check. A file system that does not support a check passes it.
 package ondisk
@@ -38,6 +39,11 @@ func Differs(f *os.File, from int64) (bool, error) {
 	if err == nil {
 		defer unix.Close(direct)
 		differs, err = compare(f, direct, from/blockSize*blockSize, info.Size())
+	}
+	if errors.Is(err, unix.EIO) { // a direct read fails at a block whose allocation is still delayed
+		if lost, _ := Unwritten(f); lost { // otherwise, the read's error is reported
+			return true, nil
+		}
 	}
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
 		return false, fmt.Errorf("compare %s with the disk: %w", f.Name(), err)
