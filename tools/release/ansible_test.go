@@ -42,7 +42,7 @@ func TestServersAnsible(t *testing.T) {
 
 // changeSettings starts from one host's database, repeats the first run, and then changes a variable and a node setting.
 func (s *ansibleSite) changeSettings() {
-	s.hosts[1].do("useradd --system app; install -d -o app /srv/app; runuser -u app -- sqlite3 /srv/app/app.db 'CREATE TABLE original (v)'")
+	s.hosts[1].do("useradd --system app; install -d -o app /srv/app; runuser -u app -- sqlite3 /srv/app/app.db 'CREATE TABLE original AS SELECT 1'")
 	s.create()
 	s.hosts[0].do("lsnode sql app 'SELECT * FROM original'")
 	s.underLoad("repeated run", nil, func() {
@@ -86,7 +86,7 @@ func (s *ansibleSite) deployReleases() {
 	s.create()
 	s.makePrimary(s.hosts[2])
 	s.deployWorkingRelease()
-	s.deployBrokenReleases()
+	s.deployBrokenReleases(crashingRelease, failingMigration)
 	s.deployWorkingRelease(onlyDeploy)
 }
 
@@ -100,15 +100,13 @@ func (s *ansibleSite) deployWorkingRelease(flags ...string) {
 }
 
 // deployBrokenReleases also changes a variable each time, which must return to its previous value too.
-func (s *ansibleSite) deployBrokenReleases() {
-	for _, broken := range []struct{ defect, message string }{
-		{crashingRelease, "this release is broken"},
-		{failingMigration, "no such table: missing"},
-	} {
+func (s *ansibleSite) deployBrokenReleases(defects ...string) {
+	messages := map[string]string{crashingRelease: "this release is broken", failingMigration: "no such table: missing"}
+	for _, defect := range defects {
 		s.underLoad("failed deploy", s.hosts, func() {
 			working := s.secretKey
 			s.setSecretKey("undone")
-			s.runAndFail(s.build(broken.defect), broken.message+".*"+deployFailed, onlyDeploy)
+			s.runAndFail(s.build(defect), messages[defect]+".*"+deployFailed, onlyDeploy)
 			s.setSecretKey(working)
 			s.expectRelease()
 		})
@@ -176,7 +174,10 @@ func (s *ansibleSite) upgradeLastHost() {
 	for _, primary := range primaries {
 		s.makePrimary(primary)
 		s.deployWorkingRelease(onlyDeploy)
-		s.deployBrokenReleases()
+		s.deployBrokenReleases(crashingRelease)
+		if primary == old { // an old follower that misses the failure waits for the migration until setup's timeout
+			s.deployBrokenReleases(failingMigration)
+		}
 	}
 	const version = "dpkg-query -W lsnode; sha256sum </proc/$(systemctl show -P MainPID lsnode)/exe"
 	before := old.do(version)
