@@ -114,6 +114,34 @@ func TestWorkersChildGetsSIGTERMOnlyShortlyBeforeAKill(t *testing.T) {
 	}
 }
 
+// Many programs skip their cleanup at a second SIGTERM, and a cleanup may run further commands.
+func TestNoticeRepeatsNoSignalAndSparesLaterCommands(t *testing.T) {
+	tr := startTree(t, true, "./manager", "-c", `trap 'echo signal >>notes' TERM; echo ready >>notes
+		await() { until [ -e $1 ]; do sleep 0.01; done; }; await cleanup; ./manager job; await exit`)
+	step := func(file, want string) {
+		t.Helper()
+		testenv.Must(t, os.WriteFile(filepath.Join(tr.dir, file), nil, 0o644))
+		testenv.Eventually(t, "the processes note "+want, func() bool { return len(tr.notes()) >= len(want) })
+		if got := tr.notes(); got != want {
+			t.Fatalf("the processes noted %q, want %q", got, want)
+		}
+	}
+	tr.Terminate()
+	step("nothing", "ready signal")
+	tr.GiveNotice()
+	step("cleanup", "ready ready signal")
+	tr.GiveNotice()
+	step("finish", "job-done ready ready signal")
+}
+
+func TestShellsChildInAnotherGroupWaitsForItsParent(t *testing.T) {
+	testenv.Tool(t, "setsid")
+	tr := startTree(t, true, "sh", "-c", "trap : TERM; setsid ./manager job & until wait; do :; done")
+	if tr.Terminate(); tr.Step(time.Time{}) || len(tr.terminated) != 1 {
+		t.Errorf("SIGTERM went to %v, want only the shell", tr.terminated)
+	}
+}
+
 func TestWorkersChildThatStartsDuringTheStopGetsSIGTERM(t *testing.T) {
 	tr := startTree(t, true, "sh", "-c",
 		"trap 'trap - TERM; sleep 1000 & exit' TERM; echo ready >>notes; while :; do sleep 0.01; done")
@@ -150,7 +178,9 @@ func TestWorkersDaemonOutlastsTheFirstProcess(t *testing.T) {
 		t.Fatal("the daemon got SIGTERM while the worker may need it")
 	}
 	testenv.Must(t, os.WriteFile(filepath.Join(tr.dir, "exit"), nil, 0o644))
-	tr.finish(time.Time{})
+	if tr.finish(time.Time{}); Get(daemon.Process.Pid).Runs() {
+		t.Error("the daemon has outlasted the stop")
+	}
 }
 
 func TestKillEndsEveryProcess(t *testing.T) {
