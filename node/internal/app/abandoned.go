@@ -3,11 +3,14 @@ package app
 import (
 	"context"
 	"errors"
+	"os"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -24,14 +27,21 @@ type abandonment struct {
 	target atomic.Pointer[release]
 }
 
-// release holds the settings that a restart applies.
+// release holds the effect of the settings that a restart applies.
 type release struct {
-	program        child.Program
-	worker, health string
+	command, worker, health string
+	dir                     string            // without links, because a deploy may only switch one
+	variables               map[string]string // including the inherited ones, which a repeated setup passes explicitly
 }
 
 func releaseOf(cfg config.Config, program child.Program) *release {
-	return &release{program: program, worker: cfg.ExecPrimary, health: cfg.ExecHealth}
+	r := &release{command: cfg.Exec, worker: cfg.ExecPrimary, health: cfg.ExecHealth, dir: symlink.Resolve(cfg.ExecDir),
+		variables: map[string]string{}}
+	for _, variable := range append(os.Environ(), program.Env...) {
+		name, value, _ := strings.Cut(variable, "=")
+		r.variables[name] = value
+	}
+	return r
 }
 
 // watch counts the caller as disconnected from the end of ctx until stop is called.

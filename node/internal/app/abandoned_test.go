@@ -2,11 +2,17 @@ package app
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/app/rollout"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -50,5 +56,22 @@ func TestRestartReplacesAbandonedRestart(t *testing.T) {
 	f.status.Store(http.StatusOK)
 	if result := <-second; result.Error != "" || f.abandonment.abandoned() {
 		t.Errorf("the second restart: %+v, abandoned %t", result, f.abandonment.abandoned())
+	}
+}
+
+func TestReleasesAreComparedByTheirEffect(t *testing.T) {
+	cfg := config.Config{ExecDir: filepath.Join(t.TempDir(), "current")}
+	testenv.Must(t, os.Symlink(t.TempDir(), cfg.ExecDir))
+	first := releaseOf(cfg, child.Program{})
+	isSame := func(env ...string) bool { return reflect.DeepEqual(first, releaseOf(cfg, child.Program{Env: env})) }
+	if !isSame("PATH=" + os.Getenv("PATH")) {
+		t.Error("an inherited variable counts as a change")
+	}
+	if isSame("PATH=/other") {
+		t.Error("a new value counts as no change")
+	}
+	testenv.Must(t, errors.Join(os.Remove(cfg.ExecDir), os.Symlink(t.TempDir(), cfg.ExecDir)))
+	if isSame() {
+		t.Error("a switched link counts as no change")
 	}
 }
