@@ -113,3 +113,11 @@ func TestClearingAnEarlierTermsHookFailureReportsTheRestoredRank(t *testing.T) {
 		t.Error("the failure remains")
 	}
 }
+
+func TestWorkerIsHandedOnlyToAHostThatCanRunIt(t *testing.T) {
+	for target, want := range map[Candidate]bool{{HasWorker: true}: true, {}: false, {HasWorker: true, NoRelease: true}: false} {
+		if err := (&cooldown{forWorker: true}).try(target, func() error { return nil }); (err == nil) != want {
+			t.Errorf("%+v: %v", target, err)
+		}
+	}
+}
