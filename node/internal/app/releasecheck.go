@@ -14,7 +14,7 @@ import (
 // ErrServerError means that a new release persistently responds with a server error where the previous one did not.
 var ErrServerError = errors.New("the new release responds with a server error")
 
-// warmUpPatience is shorter than the wait of "lsnode setup --await", which restores nothing after a timeout.
+// warmUpPatience is shorter than the time for which "lsnode setup --await" waits after the first server error.
 const warmUpPatience = 75 * time.Second
 
 // ReleaseCheck compares a new release's response to the health check with the previous release's. It is for a release that
@@ -44,6 +44,9 @@ func NewReleaseCheck(ctx context.Context, cfg config.Config) ReleaseCheck {
 	check.origin = best
 	return ReleaseCheck{check: check}
 }
+
+// Failing reports whether the latest response was a server error that would condemn the release if it lasted.
+func (c *ReleaseCheck) Failing() bool { return !c.errorsSince.IsZero() }
 
 // patience returns how long server errors must last. An application may fail its own health page on purpose while it warms up.
 func (c *ReleaseCheck) patience() time.Duration {

@@ -35,6 +35,9 @@ func TestReleaseCheckCondemnsOnlyANewAndLastingServerError(t *testing.T) {
 			check := NewReleaseCheck(t.Context(), cfg)
 			status.Store(c.next)
 			first := check.Poll(t.Context())
+			if check.Failing() != c.broken {
+				t.Errorf("%+v: Failing() = %t", c, !c.broken)
+			}
 			check.errorsSince = check.errorsSince.Add(-errorPatience)
 			if cfg.ExecHealth != "" {
 				if err := check.Poll(t.Context()); errors.Is(err, ErrServerError) {

@@ -75,8 +75,8 @@ func (f *fallback) obstacles() []string {
 }
 
 // errPageNeedsPrimary means that a server error is no evidence against the new release, which therefore stays.
-var errPageNeedsPrimary = errors.New("the health check gets a server error since this host has become a follower, as a page that writes does; " +
-	"to test releases, set --exec-health to a page that works on followers")
+var errPageNeedsPrimary = errors.New("the release is not verified: its home page gets a server error, which may only mean that the page " +
+	"writes, because this host has become a follower; check the site before you deploy to other hosts, and set --exec-health to a page that works on followers")
 
 // fallBack is called after a failed wait, and returns that wait's error with what it has done, or [errPageNeedsPrimary]. It
 // restores the previous release only on evidence against the new one. A timeout is none, because a slow migration looks the same.

@@ -85,7 +85,7 @@ func TestFailedReleaseIsRestoredIfTheNodeExitsWithIt(t *testing.T) {
 		dataDir := serveStatuses(t, api.Status{Node: "n1", Primary: "n1", Role: api.RolePrimary, Settings: &api.Settings{},
 			Application: &api.Application{State: api.ApplicationRunning}, Archive: api.Archive{State: api.ArchiveOff}})
 		h.configure(Request{User: h.user, Settings: set("exec", "v1", "exec-supervise", "false", "data-dir", dataDir)})
-		h.write("/journalctl", "#!/bin/sh\necho 'lsnode: "+cause.Error()+"'\n", 0o755)
+		h.write("/journalctl", "#!/bin/sh\necho 'lsnode: run node n1: "+cause.Error()+"'\n", 0o755)
 		h.write("/systemctl", `#!/bin/sh
 			case $* in *ActiveState*) echo active ;; *NRestarts*) cat "$0.exits" ;; restart*) grep exec: "${0%/*}`+ConfigFile+`" >>"$0.starts" ;; esac`, 0o755)
 		h.write("/systemctl.exits", "0", 0o644)

@@ -53,8 +53,8 @@ type exitingError struct {
 	withApplication bool // the node exits because its application does, as without --exec-supervise
 }
 
-// applicationExit matches the message of child.Ended.
-var applicationExit = regexp.MustCompile(`(?m)^the application exited with status \d+$`)
+// applicationExit matches an error that ends with the message of child.Ended.
+var applicationExit = regexp.MustCompile(`(?m)(^|: )the application exited with status \d+$`)
 
 // keepsExiting returns the error for a node that has exited repeatedly since the given time.
 func keepsExiting(since time.Time) exitingError {
