@@ -283,13 +283,29 @@ func TestAsAppFollowsJobControl(t *testing.T) {
 	})
 	s.press("bg; touch proceed\r")
 	s.expect("background")
-	// sudo, too, grants its terminal only to a job that is suspended.
-	testenv.Eventually(t, "the prompt suspends lsnode", func() bool { return statField(parent(parent(stat)), 2) == "T" })
 	s.press("echo $((6*7)); fg\r")
 	s.expect("42")
 	s.awaitRaw()
 	s.press("line\r")
 	s.expect("got line")
+}
+
+// In a pipeline, sudo acts like this script: it grants its terminal only to a job that has been suspended.
+func TestAsAppRequestsTheTerminalOnce(t *testing.T) {
+	t.Parallel()
+	s := newRootShell(t)
+	const start = `set -m; "$LSNODE" on-primary --as-app -- bash application & wait $!; echo status $?; `
+	suspended := fmt.Sprint("status ", 128+int(syscall.SIGTTOU))
+	s.run(start+"fg", `read -rp 'name: ' name; echo "got $name"`)
+	s.expect(suspended)
+	s.awaitRaw()
+	s.press("bob\r")
+	s.expect("got bob")
+	s.expect("prompt> ")
+
+	s.run(start+"kill $!; bg; wait $!; echo status $?", "read -r")
+	s.expect(suspended)
+	s.expect(fmt.Sprint("status ", 128+int(syscall.SIGTERM)))
 }
 
 // statField returns a field of a process's stat file, counted from 0.

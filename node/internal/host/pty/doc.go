@@ -7,7 +7,7 @@
 // To relay keystrokes, this process takes the keyboard: it puts the outer terminal into raw mode, so that the inner one does all
 // echoing, editing and signaling. If all three standard streams are terminals, it does so immediately. Otherwise another program
 // may need the keyboard, such as a pager in the same pipeline, and the relay waits until the command wants input. A background
-// job never takes the keyboard, and is suspended if its command wants input.
+// job never takes the keyboard.
 //
 // Ctrl-Z suspends the command and the caller's job, unless the command has disabled that key or runs a job of its own. A program
 // that reads the key and suspends itself, as editors do, continues immediately, because its session has no shell to resume it.

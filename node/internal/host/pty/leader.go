@@ -31,9 +31,12 @@ func init() {
 	}
 }
 
-// addLeader makes cmd run under a leader, unless other users may not execute this program.
+// addLeader makes cmd run under a leader, if every user can execute this program without gaining capabilities. Gaining them would
+// remove some variables, and the signal that the leader gets when its parent dies.
 func addLeader(cmd *exec.Cmd) {
-	if info, err := os.Stat(ownProgram); err == nil && info.Mode()&unix.S_IXOTH != 0 {
+	_, err := unix.Getxattr(ownProgram, "security.capability", nil)
+	hasCapabilities := err == nil
+	if info, err := os.Stat(ownProgram); err == nil && info.Mode()&unix.S_IXOTH != 0 && !hasCapabilities {
 		cmd.Path, cmd.Args = ownProgram, slices.Concat([]string{leaderName, cmd.Path}, cmd.Args[1:])
 	}
 }

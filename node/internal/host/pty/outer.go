@@ -52,13 +52,6 @@ func (o *outer) inForeground() bool {
 	return err != nil || int(group) == unix.Getpgrp() // job control applies only to the controlling terminal
 }
 
-// awaitForeground suspends a background job until it gets the terminal, as any use of the keyboard would. In a pipeline, sudo
-// grants its terminal only then. Unlike a read or a change of the modes, waiting for the output has no further effect.
-func (o *outer) awaitForeground() {
-	const drain = 1
-	_ = unix.IoctlSetInt(o.keyboard, unix.TCSBRK, drain) // fails if no shell could resume the job
-}
-
 // hasUnreadLine reports whether the user has entered a visible line that no program has read.
 func (o *outer) hasUnreadLine() bool {
 	modes, err := o.modes()

@@ -31,6 +31,7 @@ type relay struct {
 	done        chan struct{}
 	suspends    chan os.Signal
 	wanted      bool        // the command has wanted input
+	mayRequest  bool        // see requestForeground
 	unreadSince time.Time   // when the outer terminal last had no unread line
 	pending     []byte      // input for which the inner terminal has had no room yet
 	keySignal   unix.Signal // the last signal that Ctrl-C or Ctrl-\ has sent to the command, or 0
@@ -39,7 +40,7 @@ type relay struct {
 
 func startRelay(t *Terminal, pid int) *relay {
 	r := &relay{Terminal: t, group: pid, stopping: make(chan struct{}), done: make(chan struct{}), suspends: make(chan os.Signal, 1),
-		wanted: t.outer.exclusive, unreadSince: time.Now()}
+		wanted: t.outer.exclusive, mayRequest: !t.supervised, unreadSince: time.Now()}
 	if !t.supervised && !signal.Ignored(unix.SIGTSTP) {
 		signal.Notify(r.suspends, unix.SIGTSTP)
 	}
@@ -81,9 +82,7 @@ func (r *relay) step() {
 	output := r.readOutput()
 	r.observe() // before a password's prompt appears
 	r.show(output)
-	if r.needsForeground() {
-		r.outer.awaitForeground()
-	}
+	r.requestForeground()
 	fds := []unix.PollFd{{Fd: int32(r.master), Events: unix.POLLIN}, {Fd: -1, Events: unix.POLLIN}}
 	if len(r.pending) > 0 {
 		fds[0].Events |= unix.POLLOUT
@@ -100,9 +99,18 @@ func (r *relay) step() {
 	}
 }
 
-// needsForeground reports whether a background job's command wants input, and its prompt has been shown.
-func (r *relay) needsForeground() bool {
-	return !r.supervised && !r.outer.inForeground() && r.wantsInput() && !readable(r.master)
+// requestForeground suspends a job that has started in the background, once its command has shown a prompt. Any use of the
+// keyboard would do the same, and in a pipeline, sudo grants its terminal only then. It does so at most once, because a job
+// that is resumed in the background may have a signal to forward.
+func (r *relay) requestForeground() {
+	switch {
+	case !r.mayRequest:
+	case r.outer.inForeground():
+		r.mayRequest = false
+	case r.wantsInput() && !readable(r.master):
+		r.mayRequest = false
+		_ = unix.Kill(0, unix.SIGTTOU) // a process may always signal its own group
+	}
 }
 
 func (r *relay) readOutput() []byte {
