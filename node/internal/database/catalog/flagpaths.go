@@ -34,7 +34,7 @@ func (s *Set) RememberPaths() {
 	if s.Config.Witness {
 		return
 	}
-	if err := s.Registry.rememberPaths(s.Shared.TXLog.Databases(), s.hasRecordOf); err != nil {
+	if err := s.Registry.rememberPaths(s.Shared.TXLog.Databases(), s.hasRecordOf, s.Cluster.SoleVoter()); err != nil {
 		s.Shared.Logger.Warn("cannot record the databases' paths; a database that gets a new name may go unreported", "error", err)
 	}
 }
@@ -46,7 +46,7 @@ func (s *Set) hasRecordOf(name, path string) bool {
 }
 
 // rememberPaths implements [Set.RememberPaths]. replicated lists the databases of which this node has commits.
-func (r *Registry) rememberPaths(replicated []string, hasRecordOf func(name, path string) bool) error {
+func (r *Registry) rememberPaths(replicated []string, hasRecordOf func(name, path string) bool, soleVoter bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	paths := map[string]flagPath{}
@@ -71,7 +71,7 @@ func (r *Registry) rememberPaths(replicated []string, hasRecordOf func(name, pat
 		if !known {
 			continue
 		}
-		paths[name] = r.reviewFlagPathLocked(name, last, hasRecordOf(name, last.Path))
+		paths[name] = r.reviewFlagPathLocked(name, last, hasRecordOf(name, last.Path), soleVoter)
 	}
 	if maps.Equal(paths, r.flagPaths) {
 		return nil
@@ -82,14 +82,16 @@ func (r *Registry) rememberPaths(replicated []string, hasRecordOf func(name, pat
 
 // reviewFlagPathLocked returns the updated entry of a database whose flag is gone. recorded says whether its state describes
 // the file that is now at that flag's path. If the file has moved, another database can take the path without any rename. But if
-// the database has no file elsewhere, the one at that path may be a copy, and the backup stops just the same.
-func (r *Registry) reviewFlagPathLocked(name string, last flagPath, recorded bool) flagPath {
+// a sole voter has no file of the database elsewhere, the one at that path may be a copy, and the backup stops just the same.
+// Another node may merely lack its replica.
+func (r *Registry) reviewFlagPathLocked(name string, last flagPath, recorded, soleVoter bool) flagPath {
 	file := (&dbfile.Location{Path: last.Path}).FileID()
 	if recorded {
 		last.File = file
 	}
 	hasOldFile := file != dbfile.FileID{} && file == last.File
-	mayBeRenamed := hasOldFile || !r.hasFileLocked(name)
+	mayHaveCopy := soleVoter && !r.hasFileLocked(name)
+	mayBeRenamed := hasOldFile || mayHaveCopy
 	if owner, _ := r.ownerLocked(name, last.Path); owner != "" && mayBeRenamed && !r.usesLocked(name, last.Path) {
 		last.RenamedTo = owner
 	}

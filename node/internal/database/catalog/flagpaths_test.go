@@ -30,6 +30,8 @@ func TestRenamedFilesAreRemembered(t *testing.T) {
 		"file has moved":        {[]string{"app=main.db", "move db-dir live=main.db", "db-dir live=main.db"}, ""},
 		"file moves later":      {[]string{"app=main.db", "", "move db-dir live=main.db"}, ""},
 		"file is a copy":        {[]string{"app=main.db", "move live=main.db"}, "app>live"},
+		"replica is missing":    {[]string{"app=main.db", "follower move live=main.db"}, ""},
+		"follower's file":       {[]string{"app=main.db", "follower", "follower live=main.db"}, "app>live"},
 		"corrected wrong name":  {[]string{"typo=main.db", "app=main.db"}, ""},
 		"flag removed":          {[]string{"app=main.db queue=other.db", "app=main.db"}, ""},
 		"another file":          {[]string{"app=main.db", "live=other.db"}, ""},
@@ -60,7 +62,7 @@ func TestRenamedFilesAreRemembered(t *testing.T) {
 				}
 				r = registryAt(t, cfg)
 				mustScan(t, r)
-				testenv.Must(t, r.rememberPaths([]string{"app", "queue"}, hasRecordOf))
+				testenv.Must(t, r.rememberPaths([]string{"app", "queue"}, hasRecordOf, !strings.Contains(flags, "follower")))
 				clear(recorded)
 				for _, db := range cfg.Databases {
 					recorded[db.Name], _ = os.Stat(db.Path)
