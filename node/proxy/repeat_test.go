@@ -199,7 +199,10 @@ func TestFailedUpdateOfASessionIsRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.AddCookie(&http.Cookie{Name: CookieSeen})
+	r.AddCookie(&http.Cookie{Name: CookieBookmark})
 	w.client().send(r).want(t, http.StatusBadRequest, "n2 is read-only")
 	r.AddCookie(&http.Cookie{Name: "sessionid", Value: "1"})
 	w.client().send(r).want(t, http.StatusOK, "n1 cached")
+	r.URL.RawQuery = "404"
+	w.client().send(r).want(t, http.StatusNotFound, "n2 is read-only")
 }

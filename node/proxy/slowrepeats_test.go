@@ -156,6 +156,10 @@ func TestSlowRepeatKeepsItsTurnAfterItsClientHasLeft(t *testing.T) {
 	leave()
 	s.statuses <- http.StatusInternalServerError
 	<-abandoned
+	primary := &s.node("n1").proxy.slowRepeats
+	primary.mu.Lock()
+	primary.limit.siteUntil = primary.limit.pathUntil // so that only its speed exempts the quick page
+	primary.mu.Unlock()
 
 	crawler, leave = context.WithCancel(t.Context())
 	abandoned = s.repeat(crawler)
@@ -175,6 +179,16 @@ func TestSlowRepeatKeepsItsTurnAfterItsClientHasLeft(t *testing.T) {
 	s.statuses <- http.StatusOK
 	if status := <-waiting; status != http.StatusOK {
 		t.Errorf("the waiting repetition has got status %d", status)
+	}
+}
+
+func TestSlowRepeatThatCrashesTheApplicationCountsAsAFailure(t *testing.T) {
+	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/*"}}, func(*fakeNode) http.HandlerFunc {
+		return func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	})
+	<-slowSite{fakeCluster: w}.repeat(t.Context())
+	if s := &w.node("n1").proxy.slowRepeats; len(s.running) > 0 || s.limit.path != "/slow" {
+		t.Errorf("%v still run, and the limit is %+v", s.running, s.limit)
 	}
 }
 

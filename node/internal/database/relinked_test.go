@@ -115,7 +115,7 @@ func TestApplicationRemovesTheWALOfTheFileThatItHasOpen(t *testing.T) {
 // A process loses its POSIX locks on a file when it closes any descriptor of that file, as after copying it for a backup.
 func TestApplicationWithoutLocksLosesNoCommitBehindAChangedLink(t *testing.T) {
 	t.Parallel()
-	for name, copied := range map[string][]string{"main file": {""}, "all files": {"", "-wal", "-shm"}} {
+	for name, copied := range map[string][]string{"main file": {""}, "wal-index": {"-shm"}, "all files": {"", "-wal", "-shm"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := newAlternating(t)
@@ -127,6 +127,7 @@ func TestApplicationWithoutLocksLosesNoCommitBehindAChangedLink(t *testing.T) {
 			a.switchTo(a.green)
 			testenv.Must(t, a.d.SoleWAL.Empty(t.Context())) // the node stops before it has noticed the change
 			testenv.Must(t, a.d.Close(t.Context()))
+			wantWAL(t, a.blue, name != "all files") // either remaining lock shows the application
 			want := "1 2 3"
 			if failure := app.Run("INSERT INTO t VALUES(4);"); failure == "" {
 				want = "1 2 3 4"
@@ -195,6 +196,23 @@ func TestWALBehindAChangedLink(t *testing.T) {
 			a.wantQuarantined(c.quarantinedRows)
 		})
 	}
+}
+
+func TestWALOfAJobsNewFileIsNotRemoved(t *testing.T) {
+	t.Parallel()
+	a := newAlternating(t)
+	app, stop := a.leadWithRows()
+	app.Quit()
+	stop()
+	a.switchTo(a.green)
+	testenv.Must(t, a.d.AcceptReplacement(t.Context()))
+	dbtest.Run(t, "rm", a.blue, a.blue+"-wal", a.blue+"-shm")
+	dbtest.CreateTable(t, a.blue)
+	job := dbtest.NewApplication(t, a.blue)
+	job.Insert(88)
+	testenv.Must(t, a.d.Close(t.Context()))
+	job.Kill()
+	dbtest.WantRows(t, a.blue, "88")
 }
 
 // The link leaves and returns, and the node has removed the WAL in between without opening the other file.

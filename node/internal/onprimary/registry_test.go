@@ -359,3 +359,27 @@ func TestStoppingSoleVoterAdmitsCommandsButNoWorkers(t *testing.T) {
 		n.connect("task", false).expect("after a second voter has joined", Refuse)
 	})
 }
+
+func TestSoleVoterThatFencesAtItsStopAdmitsNoCommand(t *testing.T) {
+	onFollower(t, func(t *testing.T, n *node) {
+		n.set(func() { n.role.SoleVoter = true })
+		n.promote(1)
+		if n.Close(false) {
+			t.Error("a registry without commands is busy")
+		}
+		n.connect("task", false).expect("during the stop", Refuse)
+	})
+}
+
+func TestNodeLearnsOfEachCommandButNotOfWorkers(t *testing.T) {
+	onFollower(t, func(t *testing.T, n *node) {
+		commands := 0
+		n.config.OnCommand = func(context.Context) { n.mu.Lock(); defer n.mu.Unlock(); commands++ }
+		n.promote(1)
+		n.connect("jobs", true).expect("on the primary", Run)
+		n.connect("task", false).expect("on the primary", Run)
+		if commands != 1 {
+			t.Errorf("OnCommand was called %d times, want once", commands)
+		}
+	})
+}
