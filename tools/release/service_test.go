@@ -17,6 +17,7 @@ func TestServersService(t *testing.T) {
 		"reload":               (*reader).reloadWithoutProcps,
 		"node's error":         (*reader).awaitExitingNode,
 		"failing command":      (*reader).awaitFailingCommand,
+		"unsupervised release": (*reader).restoreUnsupervisedRelease,
 		"interrupted setup":    func(r *reader) { r.provision(currentPackage).do("sh /opt/test/interrupt.sh") },
 		"stop the application": func(r *reader) { r.stopOnlyTheApplication("lsnode setup --exec-on always") },
 		"stop in the sandbox":  func(r *reader) { r.stopOnlyTheApplication("rm " + plainDropIn + "; lsnode setup") },
@@ -137,6 +138,16 @@ func (r *reader) awaitFailingCommand() {
 		systemctl restart lsnode; sleep $delay
 		lsnode setup --await 2>&1 | grep '^lsnode: the application keeps failing'
 	done`)
+}
+
+// restoreUnsupervisedRelease changes a node setting together with a release whose exit also ends the node.
+func (r *reader) restoreUnsupervisedRelease() {
+	h := r.provisionFirst(currentPackage)
+	h.do(r.backUp + "\n" + r.prepare)
+	h.do("lsnode setup --exec-supervise=false --await")
+	h.do(`lsnode setup --exec 'exit 1' --proxy-hold 40s --await 2>&1 | grep 'Restored the previous exec'
+		grep -x 'proxy-hold: 40s' /etc/lsnode/lsnode.yml`)
+	h.expectApplication()
 }
 
 // stopOnlyTheApplication takes the manual's steps for an undo, and after the -wal was removed from a full disk, which
