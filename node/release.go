@@ -13,14 +13,21 @@ import (
 	"github.com/lsnode/lsnode/node/internal/app"
 )
 
-// prepare is like [Config.Prepare], but accepts a missing directory of a supervised application. Without its release, a node
-// must still vote and archive. The supervisor reports the directory, and retries the application.
+// prepare is like [Config.Prepare], but may accept a missing directory of a supervised application. The supervisor then reports
+// the directory, and retries the application.
 func prepare(cfg Config) (config.Prepared, error) {
-	inTheWay := func(db Database) bool { return wouldCreatePartOf(cfg.ExecDir, db.Path) }
-	if cfg.ExecSupervise && !slices.ContainsFunc(cfg.Databases, inTheWay) && !wouldCreatePartOf(cfg.ExecDir, cfg.DBDir) {
+	if cfg.ExecSupervise && startsWithoutRelease(cfg) {
 		cfg.ExecDir = ""
 	}
 	return cfg.Prepare()
+}
+
+// startsWithoutRelease reports whether the node must vote and archive even without its release. That applies only to a member.
+// Another node may be waiting for its first deploy, or for the volume that also holds its data directory.
+func startsWithoutRelease(cfg Config) bool {
+	cluster, _ := ClusterOf(cfg.DataDir) // opening the data directory reports an error
+	inTheWay := func(db Database) bool { return wouldCreatePartOf(cfg.ExecDir, db.Path) }
+	return cluster != "" && !slices.ContainsFunc(cfg.Databases, inTheWay) && !wouldCreatePartOf(cfg.ExecDir, cfg.DBDir)
 }
 
 // wouldCreatePartOf reports whether creating path would also create dir or one of its parents. The next deploy may have to put a
