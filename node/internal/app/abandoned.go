@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -30,12 +29,12 @@ type abandonment struct {
 // release holds the effect of the settings that a restart applies.
 type release struct {
 	command, worker, health string
-	dir                     string            // without links, because a deploy may only switch one
+	dir                     string            // as configured, because a retried deploy may link it to a copy of the same release
 	variables               map[string]string // including the inherited ones, which a repeated setup passes explicitly
 }
 
 func releaseOf(cfg config.Config, program child.Program) *release {
-	r := &release{command: cfg.Exec, worker: cfg.ExecPrimary, health: cfg.ExecHealth, dir: symlink.Resolve(cfg.ExecDir),
+	r := &release{command: cfg.Exec, worker: cfg.ExecPrimary, health: cfg.ExecHealth, dir: cfg.ExecDir,
 		variables: map[string]string{}}
 	for _, variable := range append(os.Environ(), program.Env...) {
 		name, value, _ := strings.Cut(variable, "=")

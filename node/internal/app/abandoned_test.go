@@ -71,7 +71,7 @@ func TestReleasesAreComparedByTheirEffect(t *testing.T) {
 		t.Error("a new value counts as no change")
 	}
 	testenv.Must(t, errors.Join(os.Remove(cfg.ExecDir), os.Symlink(t.TempDir(), cfg.ExecDir)))
-	if isSame() {
-		t.Error("a switched link counts as no change")
+	if !isSame() {
+		t.Error("a switched link counts as a change, and would kill a migration")
 	}
 }
