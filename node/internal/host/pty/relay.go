@@ -99,9 +99,9 @@ func (r *relay) step() {
 	}
 }
 
-// requestForeground suspends a job that has started in the background, once its command has shown a prompt. Any use of the
-// keyboard would do the same, and in a pipeline, sudo grants its terminal only then. It does so at most once, because a job
-// that is resumed in the background may have a signal to forward.
+// requestForeground suspends a job whose command has shown a prompt in the background. Any use of the
+// keyboard would do the same, and in a pipeline, sudo grants its terminal only then. It does so at most once per Ctrl-Z, because a
+// job that is resumed in the background may have a signal to forward.
 func (r *relay) requestForeground() {
 	switch {
 	case !r.mayRequest:
@@ -186,6 +186,7 @@ func (r *relay) signalKey(keys []byte, character int) int {
 // suspend suspends the command and this process, and returns when the caller's shell resumes the job.
 func (r *relay) suspend() {
 	r.outer.release()
+	r.mayRequest = !r.wantsInput() // for a prompt that appears after "bg"
 	// The kernel would discard SIGTSTP, because the command's parent is in another session. The command may have exited.
 	_ = unix.Kill(-r.group, unix.SIGSTOP)
 	raise.Default(unix.SIGTSTP)
