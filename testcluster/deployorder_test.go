@@ -91,12 +91,14 @@ func TestDeployInAFixedOrderTakesThePrimaryRoleEachTime(t *testing.T) {
 		w.awaitApplication(usual, "running", func(a api.Application) bool { return a.State == api.ApplicationRunning })
 	}
 
-	// The promoted host's deploy counts as the primary's, so a broken release does not pass the role on.
+	// A broken release gives the role that it has taken to a host with the working one.
 	if w.deployOn("four", "exit 3", first) == nil {
 		t.Fatal("a deploy with a failing migration succeeds")
 	}
-	w.awaitApplication(first, "keeps failing", func(a api.Application) bool { return a.Failures > 5 })
-	if w.primary() != first {
-		t.Error("the failed deploy has moved the primary role again")
+	w.awaitApplication(first, "keeps failing", func(a api.Application) bool { return a.Failures > 6 })
+	successor := w.primary()
+	if successor == first {
+		t.Fatal("the broken release has kept the primary role, or taken it again")
 	}
+	w.awaitApplication(successor, "running", func(a api.Application) bool { return a.State == api.ApplicationRunning })
 }
