@@ -89,7 +89,7 @@ func (r *reader) replaceDynamicUser() {
 		"ExecStart=sqlite3 /var/lib/notes/app.db 'CREATE TABLE IF NOT EXISTS t (v); INSERT INTO t VALUES (1)'")
 	const setup = "lsnode setup --db app=/var/lib/notes/app.db"
 	h.do("systemctl start notes; " + setup + " 2>&1 | grep 'DynamicUser=yes in /var/lib/private'")
-	h.do(filledBlocks(r.t, nginxPage, "A unit with DynamicUser", 1, "APPUSER", "notes", "APPSERVICE", "notes")[0])
+	h.do(filledBlocks(r.t, nginxPage, "A unit with DynamicUser", 1, "APPUSER", "notes", "APPSERVICE", "notes", "STATEDIR", "notes")[0])
 	h.do(setup + " --user notes; lsnode setup --await; lsnode sql app 'SELECT count(*) FROM t' | grep -w 2")
 }
 
