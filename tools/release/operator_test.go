@@ -202,8 +202,10 @@ func (o *operator) replaceDirectory() {
 	h := o.anyHost()
 	h.do("systemctl stop site; cd /srv; cp -a app new; mv app old; mv new app; rm -r old; systemctl start site")
 	// If the application has opened the copy before the node has replaced it, the status must advise a restart.
-	h.await(`lsnode sync app; if ls -l /proc/$(systemctl show -P MainPID site)/fd | grep 'app.db.*(deleted)'; then
-		lsnode status | grep 'has locked out a process'; systemctl restart site; fi`)
+	h.await(`lsnode status | grep -E '^app +(primary|streaming)'
+		if ls -l /proc/$(systemctl show -P MainPID site)/fd | grep 'app.db.*(deleted)'; then
+			lsnode status | grep 'has locked out a process'; systemctl restart site
+		fi`)
 }
 
 // replaceFile compacts a single server's database into a new file, and accepts that file.
