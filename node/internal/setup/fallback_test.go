@@ -118,6 +118,7 @@ func TestFormerPrimaryKeepsAReleaseThatFailsOnlyLikeThePreviousOne(t *testing.T)
 	}{
 		"page writes":            {api.RoleFollower, http.StatusInternalServerError, nil, "exec: v2", errPageNeedsPrimary},
 		"comparison impossible":  {api.RoleFollower, http.StatusOK, []string{"SECRET=later"}, "exec: v2", errPageNeedsPrimary},
+		"crashing release":       {api.RoleFollower, http.StatusInternalServerError, nil, "exec: v1", errApplicationFailing},
 		"broken release":         {api.RoleFollower, http.StatusOK, nil, "exec: v1", app.ErrServerError},
 		"another setting breaks": {api.RolePrimary, http.StatusInternalServerError, nil, "exec: v1", app.ErrServerError},
 	} {
@@ -141,7 +142,11 @@ func TestFormerPrimaryKeepsAReleaseThatFailsOnlyLikeThePreviousOne(t *testing.T)
 			address, err := os.ReadFile(filepath.Join(serveStatuses(t, api.Status{Node: "n1", Role: c.role}), "http.json"))
 			testenv.Must(t, errors.Join(err, os.WriteFile(filepath.Join(restarted.dataDir(), "http.json"), address, 0o644)))
 			status.Store(c.previousStatus)
-			if err := restarted.fallBack(t.Context(), previous, app.ErrServerError); !errors.Is(err, c.wantErr) {
+			failure := app.ErrServerError
+			if c.wantErr == errApplicationFailing {
+				failure = errApplicationFailing
+			}
+			if err := restarted.fallBack(t.Context(), previous, failure); !errors.Is(err, c.wantErr) {
 				t.Errorf("fallBack() = %v, want %v", err, c.wantErr)
 			}
 			expectText(t, h.read(ConfigFile), c.want, "256MB")
