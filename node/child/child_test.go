@@ -230,3 +230,21 @@ func TestHaltBeforeStart(t *testing.T) {
 		t.Errorf("the application started %d times and ended with %+v", s.Run, end)
 	}
 }
+
+func TestInterruptedNodeStopsTheApplicationWithSIGINT(t *testing.T) {
+	const command = "trap 'echo int; exit' INT; trap 'echo term; exit' TERM; echo up; while :; do sleep 0.01; done"
+	c := New(Config{Command: command, Grace: time.Hour, Supervise: true})
+	c.Want(Life{Runs: true})
+	req, program, _ := c.next()
+	ctx, stop := context.WithCancel(t.Context())
+	signals, ended := make(chan os.Signal), make(chan exit, 1)
+	go func() { ended <- c.runLife(ctx, req, program, signals) }()
+	b := &fixture{t: t, c: c}
+	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
+	signals <- syscall.SIGINT
+	stop()
+	<-ended
+	if s, _ := c.State(); s.Output() != "up\nint\n" {
+		t.Errorf("output = %q, want only the handler of SIGINT", s.Output())
+	}
+}

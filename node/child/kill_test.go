@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/host/proctree"
@@ -51,7 +52,28 @@ func TestWorkerGetsNoticeOfAPlannedKill(t *testing.T) {
 	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
 	b.c.Want(Life{})
 	b.awaitState("the launcher's signal", func(s State) bool { return s.Output() == "up\nsignaled\n" })
+	time.Sleep(200 * time.Millisecond) // no event shows that a signal is withheld
+	if s, _ := b.c.State(); s.Output() != "up\nsignaled\n" {
+		t.Fatalf("the launcher's child has got a signal before a kill was planned: %q", s.Output())
+	}
 	defer b.c.KillAfter(proctree.Notice + 100*time.Millisecond)()
 	b.awaitState("the cleanup", func(s State) bool { return s.Output() == "up\nsignaled\nclean\n" })
 	b.halt()
+}
+
+func TestCanceledKillLeavesTheWorkerAlone(t *testing.T) {
+	const delay = 5 * proctree.Notice
+	for _, cancelAfter := range []time.Duration{0, delay - proctree.Notice/2} {
+		synctest.Test(t, func(t *testing.T) {
+			c := New(Config{Command: "work", Worker: true})
+			c.Want(Life{Runs: true})
+			cancel := c.KillAfter(delay)
+			time.Sleep(cancelAfter)
+			cancel()
+			time.Sleep(2 * delay)
+			if s, _ := c.State(); !s.Wanted || c.killIsNear.Load() {
+				t.Errorf("canceled after %v: wanted %t, notice %t", cancelAfter, s.Wanted, c.killIsNear.Load())
+			}
+		})
+	}
 }

@@ -57,6 +57,9 @@ func TestRestartReplacesAbandonedRestart(t *testing.T) {
 	if result := <-second; result.Error != "" || f.abandonment.abandoned() {
 		t.Errorf("the second restart: %+v, abandoned %t", result, f.abandonment.abandoned())
 	}
+	if n := f.abandonment.successors.Load(); n != 0 {
+		t.Errorf("%d restarts still count as waiting, so the next disconnection would end a deploy", n)
+	}
 }
 
 func TestReleasesAreComparedByTheirEffect(t *testing.T) {
@@ -73,5 +76,14 @@ func TestReleasesAreComparedByTheirEffect(t *testing.T) {
 	testenv.Must(t, errors.Join(os.Remove(cfg.ExecDir), os.Symlink(t.TempDir(), cfg.ExecDir)))
 	if !isSame() {
 		t.Error("a switched link counts as a change, and would kill a migration")
+	}
+}
+
+func TestRestartWithAConnectedCallerIsNotReplaced(t *testing.T) {
+	var b abandonment
+	b.watch(t.Context())()
+	b.successors.Add(1) // it still waits for an earlier restart
+	if b.callers.Load() != 0 || b.replaced() {
+		t.Errorf("%d disconnected callers, replaced %t", b.callers.Load(), b.replaced())
 	}
 }

@@ -91,6 +91,7 @@ func TestFailedHookRanksLowerUnlessTheOtherHostStartsLess(t *testing.T) {
 		"both with --exec":   {failedWithExec, Candidate{Application: running, HasHook: true}, []string{"failed"}},
 		"other with --exec":  {failed, Candidate{Application: running}, []string{"failed"}},
 		"other lacks --exec": {failedWithExec, Candidate{HasHook: true}, []string{"failed", "other"}},
+		"no proxies":         {failed, Candidate{HasHook: true, NoProxy: true}, []string{"failed"}},
 		"other lacks both":   {failed, Candidate{}, []string{"failed", "other"}},
 	} {
 		got := RankedLower(map[string]Candidate{"failed": c.failed, "other": c.other})
@@ -119,5 +120,11 @@ func TestWorkerIsHandedOnlyToAHostThatCanRunIt(t *testing.T) {
 		if err := (&cooldown{forWorker: true}).try(target, func() error { return nil }); (err == nil) != want {
 			t.Errorf("%+v: %v", target, err)
 		}
+	}
+}
+
+func TestHostAnnouncesItsWorker(t *testing.T) {
+	if newRestartFixture(t).candidate().HasWorker || !newRestartFixture(t, withWorker).candidate().HasWorker {
+		t.Error("HasWorker does not follow --exec-primary")
 	}
 }

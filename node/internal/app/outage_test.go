@@ -9,9 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/virtualtest"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestOutageMustLastWithoutABreak(t *testing.T) {
@@ -68,4 +71,25 @@ func TestOutageProbeCountsOnlyRefusalsAndBadGateways(t *testing.T) {
 	if !probe.isDown(t.Context()) {
 		t.Error("a closed port counts as up")
 	}
+}
+
+func TestFailingProbeIsNoOutageWhileVisitorsAreServed(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		closed := virtualtest.Listen(t)
+		testenv.Must(t, closed.Close())
+		cfg := config.Config{Proxies: []proxy.Route{{Target: closed.Addr().String()}, {}}}
+		for served, wantOutage := range []bool{false, true} { // the second proxy leads to another program
+			a := &Supervisor{Roles: &role.Roles{Config: &cfg}}
+			ctx, cancel := context.WithTimeout(virtualtest.Context(t), time.Minute)
+			go func() {
+				for backoff.Sleep(ctx, time.Second) {
+					a.noteResponse(served)
+				}
+			}()
+			if got := a.awaitOutage(ctx); got != wantOutage {
+				t.Errorf("with visitors on proxy %d, outage = %t", served, got)
+			}
+			cancel()
+		}
+	})
 }

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
 )
@@ -27,4 +28,17 @@ func TestDeployCountsAsThePrimarysFromAPromotionDuringIt(t *testing.T) {
 	expect("after a follower's deploy", 7, 0, 3)
 	d.begin(9)
 	expect("on the primary", 9, 9, 9)
+}
+
+func TestRestartEndsItsDeployAndAllowsAnotherRoleRequest(t *testing.T) {
+	f := newRestartFixture(t)
+	if !f.NoteRoleRequest() || f.NoteRoleRequest() {
+		t.Error("want exactly one request for the role per deploy")
+	}
+	if result := f.restart(time.Minute, never); result.Error != "" || !f.NoteRoleRequest() {
+		t.Errorf("the next deploy may not request the role: %+v", result)
+	}
+	if _, deployed := f.primaryDeploy.observe(2, func() *state.State { return new(state.State) }); deployed != nil {
+		t.Error("a promotion after the deploy counts as part of it")
+	}
 }

@@ -52,3 +52,22 @@ func TestReleaseCheckCondemnsOnlyANewAndLastingServerError(t *testing.T) {
 		}
 	}
 }
+
+func TestReleaseCheckForgetsErrorsAfterARecovery(t *testing.T) {
+	var status atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+	defer server.Close()
+	cfg := config.Config{Exec: "start", ExecHealth: server.URL, DataDir: t.TempDir()}
+	status.Store(http.StatusOK)
+	check := NewReleaseCheck(t.Context(), cfg)
+	for _, next := range []int32{500, 200, 500, 503} {
+		status.Store(next)
+		if err := check.Poll(t.Context()); errors.Is(err, ErrServerError) || check.Failing() != (next == 500) {
+			t.Errorf("status %d: Poll() = %v, Failing() = %t", next, err, check.Failing())
+		}
+	}
+	server.Close()
+	if silent := NewReleaseCheck(t.Context(), cfg); silent.check.url != "" {
+		t.Error("a previous release that does not respond counts as working")
+	}
+}

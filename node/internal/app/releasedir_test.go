@@ -60,3 +60,19 @@ func TestHangingMountDelaysOnlyOneCheck(t *testing.T) {
 		testenv.Must(t, r.check(dir))
 	})
 }
+
+func TestSlowCheckReturnsThePreviousResultOfTheSameDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var delay time.Duration
+		r := releaseDir{stat: func(string) (os.FileInfo, error) { time.Sleep(delay); return nil, fs.ErrNotExist }}
+		first := r.check("/srv/1")
+		delay = time.Second
+		if slow := r.check("/srv/1"); first == nil || !errors.Is(slow, fs.ErrNotExist) {
+			t.Errorf("the missing directory: first %v, then %v", first, slow)
+		}
+		if err := r.check("/srv/2"); err != nil {
+			t.Errorf("another directory has inherited the result: %v", err)
+		}
+		time.Sleep(delay)
+	})
+}

@@ -39,6 +39,17 @@ func TestServiceProbeKeepsTheNameThatReachesTheApplication(t *testing.T) {
 	if err := poll(); err == nil || rejected.Load() != 2 {
 		t.Errorf("poll() = %v after %d rejected requests, want an error after 2", err, rejected.Load())
 	}
+	for _, next := range []int32{http.StatusOK, http.StatusBadGateway} {
+		status.Store(next)
+		if err := poll(); err != nil {
+			t.Errorf("a recovery does not restart the grace period: %v", err)
+		}
+	}
+	server.Close()
+	probe.failingSince = probe.failingSince.Add(-targetGrace)
+	if poll() == nil {
+		t.Error("silence counts as a response")
+	}
 }
 
 func TestRestartAppChangesTheServicesHealthPage(t *testing.T) {
