@@ -134,6 +134,13 @@ func TestNoticeRepeatsNoSignalAndSparesLaterCommands(t *testing.T) {
 	step("finish", "job-done ready ready signal")
 }
 
+func TestNoticeReachesParentsBeforeTheirChildren(t *testing.T) {
+	table := Table{7: {start: 2}, 8: {start: 2}, 900: {start: 1}, 5: {start: 3}}
+	if got, want := table.oldestFirst(), []int{900, 7, 8, 5}; !slices.Equal(got, want) {
+		t.Errorf("order = %v, want %v", got, want)
+	}
+}
+
 func TestShellsChildInAnotherGroupWaitsForItsParent(t *testing.T) {
 	testenv.Tool(t, "setsid")
 	tr := startTree(t, true, "sh", "-c", "trap : TERM; setsid ./manager job & until wait; do :; done")
