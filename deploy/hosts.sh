@@ -231,7 +231,7 @@ upload() {
 	*.rpm) extract='if command -v cpio >/dev/null; then rpm2cpio package | cpio -i --quiet --to-stdout "*usr/bin/lsnode"
 		else rpm2archive - <package | tar -xzO --wildcards "*usr/bin/lsnode"; fi' ;;
 	esac
-	on "$host" "mkdir -p $stage && cd $stage && rm -f package lsnode && cat >package && [ \$(wc -c <package) = $(wc -c <"$file") ] &&
+	on "$host" "rm -rf $stage && mkdir -p $stage && cd $stage && cat >package && [ \$(wc -c <package) = $(wc -c <"$file") ] &&
 		{ $extract; } >lsnode && [ -s lsnode ] && chmod 755 lsnode" <"$file" ||
 		fail "${host#*@}: cannot upload and unpack ${file##*/}; check the file and the free space in $stage"
 }
@@ -246,7 +246,8 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 # install N installs the uploaded package, if there is one, on host N. It retries for about five
-# minutes while the package manager is locked.
+# minutes while the package manager is locked. The remote loop outlives an interrupted run, so it stays in
+# that run's directory, and cannot install the upload of the next run.
 install() {
 	load "$1"
 	lsnode=lsnode
@@ -256,8 +257,9 @@ install() {
 	*.rpm) installer='rpm -U --replacepkgs --oldpackage' ;;
 	esac
 	report "$host" "installing ${file##*/}"
-	on "$host" "for try in \$(seq 100); do
-			if output=\$(LC_ALL=C $installer $stage/package 2>&1); then rm -r $stage; exit; fi
+	on "$host" "cd $stage && for try in \$(seq 100); do
+			[ -e package ] || { output='the upload has been removed'; break; }
+			if output=\$(LC_ALL=C $installer ./package 2>&1); then rm -r $stage; exit; fi
 			case \$output in *lock*) [ \$try != 1 ] || echo \"waiting for the package manager: \$output\"; sleep 3 ;; *) break ;; esac
 		done
 		echo \"\$output\"; exit 1" </dev/null >&2 ||
