@@ -3,13 +3,15 @@ package app
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
-	"reflect"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/symlink"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -29,18 +31,29 @@ type abandonment struct {
 // release holds the effect of the settings that a restart applies.
 type release struct {
 	command, worker, health string
-	dir                     string            // as configured, because a retried deploy may link it to a copy of the same release
+	dir, resolvedDir        string
 	variables               map[string]string // including the inherited ones, which a repeated setup passes explicitly
 }
 
 func releaseOf(cfg config.Config, program child.Program) *release {
-	r := &release{command: cfg.Exec, worker: cfg.ExecPrimary, health: cfg.ExecHealth, dir: cfg.ExecDir,
-		variables: map[string]string{}}
+	r := &release{command: cfg.Exec, worker: cfg.ExecPrimary, health: cfg.ExecHealth,
+		dir: filepath.Clean(cfg.ExecDir), resolvedDir: symlink.Resolve(cfg.ExecDir), variables: map[string]string{}}
 	for _, variable := range append(os.Environ(), program.Env...) {
 		name, value, _ := strings.Cut(variable, "=")
 		r.variables[name] = value
 	}
 	return r
+}
+
+// repeats reports whether r is probably the same release as running, which may be nil. A retried deploy may link the same path
+// to a copy of that release, or name the same directory by another path.
+func (r *release) repeats(running *release) bool {
+	if running == nil {
+		return false
+	}
+	sameDir := r.dir == running.dir || r.resolvedDir == running.resolvedDir
+	samePrograms := r.command == running.command && r.worker == running.worker && r.health == running.health
+	return sameDir && samePrograms && maps.Equal(r.variables, running.variables)
 }
 
 // watch counts the caller as disconnected from the end of ctx until stop is called.
@@ -73,7 +86,7 @@ func (b *abandonment) acquire(ctx context.Context, restarting *atomic.Bool, next
 			return false
 		}
 		var replaces int32
-		if !reflect.DeepEqual(b.target.Load(), next()) {
+		if !next().repeats(b.target.Load()) {
 			replaces = 1
 		}
 		b.successors.Add(replaces)

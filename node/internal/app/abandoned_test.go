@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -64,15 +63,22 @@ func TestRestartReplacesAbandonedRestart(t *testing.T) {
 
 func TestReleasesAreComparedByTheirEffect(t *testing.T) {
 	cfg := config.Config{ExecDir: filepath.Join(t.TempDir(), "current")}
-	testenv.Must(t, os.Symlink(t.TempDir(), cfg.ExecDir))
+	link, target := cfg.ExecDir, t.TempDir()
+	testenv.Must(t, os.Symlink(target, link))
 	first := releaseOf(cfg, child.Program{})
-	isSame := func(env ...string) bool { return reflect.DeepEqual(first, releaseOf(cfg, child.Program{Env: env})) }
+	isSame := func(env ...string) bool { return releaseOf(cfg, child.Program{Env: env}).repeats(first) }
 	if !isSame("PATH=" + os.Getenv("PATH")) {
 		t.Error("an inherited variable counts as a change")
 	}
 	if isSame("PATH=/other") {
 		t.Error("a new value counts as no change")
 	}
+	for dir, want := range map[string]bool{link + "/": true, target: true, t.TempDir(): false} {
+		if cfg.ExecDir = dir; isSame() != want {
+			t.Errorf("%s counts as the same release: %t", dir, !want)
+		}
+	}
+	cfg.ExecDir = link
 	testenv.Must(t, errors.Join(os.Remove(cfg.ExecDir), os.Symlink(t.TempDir(), cfg.ExecDir)))
 	if !isSame() {
 		t.Error("a switched link counts as a change, and would kill a migration")
