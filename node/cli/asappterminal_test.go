@@ -291,7 +291,7 @@ func TestAsAppFollowsJobControl(t *testing.T) {
 }
 
 // In a pipeline, sudo acts like this script: it grants its terminal only to a job that has been suspended.
-func TestAsAppRequestsTheTerminalOnce(t *testing.T) {
+func TestAsAppRequestsTheTerminalButForwardsASignalFirst(t *testing.T) {
 	t.Parallel()
 	s := newRootShell(t)
 	const start = `set -m; "$LSNODE" on-primary --as-app -- bash application & wait $!; echo status $?; `
@@ -301,6 +301,13 @@ func TestAsAppRequestsTheTerminalOnce(t *testing.T) {
 	s.awaitRaw()
 	s.press("bob\r")
 	s.expect("got bob")
+	s.expect("prompt> ")
+
+	s.run(start+"bg; wait $!; echo again $?; fg", `read -r name; echo "got $name"`)
+	s.expect(fmt.Sprint("again ", 128+int(syscall.SIGTTOU)))
+	s.awaitRaw()
+	s.press("eve\r")
+	s.expect("got eve")
 	s.expect("prompt> ")
 
 	s.run(start+"kill $!; bg; wait $!; echo status $?", "read -r")

@@ -200,10 +200,16 @@ func (t *Terminal) hangUp() {
 
 // wantsInput reports whether the command is waiting for a line, or has prepared the terminal for a console or a password.
 func (t *Terminal) wantsInput() bool {
-	// An empty, nonblocking read fails only while another read holds the terminal's lock.
-	if _, err := unix.Read(t.probe, nil); err == unix.EAGAIN {
+	if t.isReading() {
 		return true
 	}
 	modes, err := unix.IoctlGetTermios(t.probe, unix.TCGETS)
 	return err == nil && modes.Lflag != t.initial.Lflag
+}
+
+// isReading reports whether the command is blocked in a read of the terminal.
+func (t *Terminal) isReading() bool {
+	// An empty, nonblocking read fails only while another read holds the terminal's lock.
+	_, err := unix.Read(t.probe, nil)
+	return err == unix.EAGAIN
 }

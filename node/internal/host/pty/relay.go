@@ -18,6 +18,9 @@ const (
 	pollInterval = 50 * time.Millisecond
 	// unreadTime is how long another program has to read a line, before the line counts as meant for the command.
 	unreadTime = 200 * time.Millisecond
+	// graceSteps is how many steps a background job has to forward a signal, before its read suspends it again. A clock would
+	// also count the time of the suspension.
+	graceSteps = 6
 	chunkSize  = 4096
 	// maxBuffered is more than a terminal buffers. It ends the last output even if a daemon keeps writing.
 	maxBuffered = 256 << 10
@@ -32,6 +35,7 @@ type relay struct {
 	suspends    chan os.Signal
 	wanted      bool        // the command has wanted input
 	mayRequest  bool        // see requestForeground
+	readSteps   int         // consecutive steps during which the command has waited for input in the background
 	unreadSince time.Time   // when the outer terminal last had no unread line
 	pending     []byte      // input for which the inner terminal has had no room yet
 	keySignal   unix.Signal // the last signal that Ctrl-C or Ctrl-\ has sent to the command, or 0
@@ -99,16 +103,22 @@ func (r *relay) step() {
 	}
 }
 
-// requestForeground suspends a job whose command has shown a prompt in the background. Any use of the
-// keyboard would do the same, and in a pipeline, sudo grants its terminal only then. It does so at most once per Ctrl-Z, because a
-// job that is resumed in the background may have a signal to forward.
+// requestForeground suspends a job whose command has shown a prompt in the background. Any use of the keyboard would do the
+// same, and sudo grants its terminal only then.
+//
+// Changed modes count only once per Ctrl-Z, because they may belong to a progress bar or a cleanup. A blocked read counts again
+// after graceSteps, because a job that is resumed in the background may have a signal to forward.
 func (r *relay) requestForeground() {
-	switch {
-	case !r.mayRequest:
-	case r.outer.inForeground():
-		r.mayRequest = false
-	case r.wantsInput() && !readable(r.master):
-		r.mayRequest = false
+	if r.supervised || r.outer.inForeground() {
+		r.mayRequest, r.readSteps = false, 0
+		return
+	}
+	if r.readSteps++; !r.isReading() {
+		r.readSteps = 0
+	}
+	hasNewPrompt := r.mayRequest && r.wantsInput()
+	if (hasNewPrompt || r.readSteps > graceSteps) && !readable(r.master) {
+		r.mayRequest, r.readSteps = false, 0
 		_ = unix.Kill(0, unix.SIGTTOU) // a process may always signal its own group
 	}
 }
@@ -187,6 +197,7 @@ func (r *relay) signalKey(keys []byte, character int) int {
 func (r *relay) suspend() {
 	r.outer.release()
 	r.mayRequest = !r.wantsInput() // for a prompt that appears after "bg"
+	r.readSteps = 0
 	// The kernel would discard SIGTSTP, because the command's parent is in another session. The command may have exited.
 	_ = unix.Kill(-r.group, unix.SIGSTOP)
 	raise.Default(unix.SIGTSTP)
