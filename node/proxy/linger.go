@@ -35,6 +35,7 @@ type lingerConn struct {
 	net.Conn
 	server    context.Context // done when the server aborts its requests
 	uploading atomic.Bool     // the last response has ended before its request's body
+	isNew     atomic.Bool     // [newConns] counts the connection
 }
 
 // lingerConnKey is the context key of a request's [lingerConn].
