@@ -231,7 +231,8 @@ upload() {
 	*.rpm) extract='if command -v cpio >/dev/null; then rpm2cpio package | cpio -i --quiet --to-stdout "*usr/bin/lsnode"
 		else rpm2archive - <package | tar -xzO --wildcards "*usr/bin/lsnode"; fi' ;;
 	esac
-	on "$host" "rm -rf $stage && mkdir -p $stage && cd $stage && cat >package && [ \$(wc -c <package) = $(wc -c <"$file") ] &&
+	on "$host" "[ -L $stage ] || rm -rf $stage
+		mkdir -p $stage && cd $stage && rm -f package lsnode && cat >package && [ \$(wc -c <package) = $(wc -c <"$file") ] &&
 		{ $extract; } >lsnode && [ -s lsnode ] && chmod 755 lsnode" <"$file" ||
 		fail "${host#*@}: cannot upload and unpack ${file##*/}; check the file and the free space in $stage"
 }
@@ -259,7 +260,7 @@ install() {
 	report "$host" "installing ${file##*/}"
 	on "$host" "cd $stage && for try in \$(seq 100); do
 			[ -e package ] || { output='the upload has been removed'; break; }
-			if output=\$(LC_ALL=C $installer ./package 2>&1); then rm -r $stage; exit; fi
+			if output=\$(LC_ALL=C $installer ./package 2>&1); then [ ! -e package ] || rm -r $stage; exit; fi
 			case \$output in *lock*) [ \$try != 1 ] || echo \"waiting for the package manager: \$output\"; sleep 3 ;; *) break ;; esac
 		done
 		echo \"\$output\"; exit 1" </dev/null >&2 ||
