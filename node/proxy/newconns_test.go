@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,4 +44,58 @@ func TestShutdownServesTheFirstRequestOfAnAcceptedConnection(t *testing.T) {
 		}
 		testenv.Must(t, <-ended)
 	})
+}
+
+// Closing many idle connections takes a while. An open listener would queue new clients meanwhile, and then reset them.
+func TestShutdownClosesTheListenerBeforeIdleConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithCancel(t.Context())
+		inbox := listener.NewInbox()
+		ln := &closeRecorder{Listener: inbox}
+		ended := make(chan error, 1)
+		go func() {
+			ended <- run(ctx, ln, http.NotFoundHandler(), nil, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false })
+		}()
+		client, accepted := net.Pipe()
+		defer client.Close()
+		var closedEarly atomic.Bool
+		inbox.Offer(&closeHookConn{Conn: accepted, onClose: func() {
+			if !ln.closed.Load() {
+				closedEarly.Store(true)
+			}
+		}})
+		_, err := io.WriteString(client, "HEAD / HTTP/1.1\r\nHost: site\r\n\r\n")
+		testenv.Must(t, err)
+		_, err = http.ReadResponse(bufio.NewReader(client), nil)
+		testenv.Must(t, err)
+		synctest.Wait()
+
+		stop()
+		testenv.Must(t, <-ended)
+		if closedEarly.Load() {
+			t.Error("the idle connection was closed while the listener was open")
+		}
+	})
+}
+
+// closeRecorder is a listener that records whether it has been closed.
+type closeRecorder struct {
+	net.Listener
+	closed atomic.Bool
+}
+
+func (l *closeRecorder) Close() error {
+	l.closed.Store(true)
+	return l.Listener.Close()
+}
+
+// closeHookConn is a connection that calls onClose before it closes.
+type closeHookConn struct {
+	net.Conn
+	onClose func()
+}
+
+func (c *closeHookConn) Close() error {
+	c.onClose()
+	return c.Conn.Close()
 }
