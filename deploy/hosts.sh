@@ -259,8 +259,8 @@ install() {
 	esac
 	report "$host" "installing ${file##*/}"
 	on "$host" "cd $stage && for try in \$(seq 100); do
-			[ -e package ] || { output='the upload has been removed'; break; }
-			if output=\$(LC_ALL=C $installer ./package 2>&1); then [ ! -e package ] || rm -r $stage; exit; fi
+			[ package -ef $stage/package ] || { output='the upload has been removed'; break; }
+			if output=\$(LC_ALL=C $installer ./package 2>&1); then [ ! package -ef $stage/package ] || rm -r $stage; exit; fi
 			case \$output in *lock*) [ \$try != 1 ] || echo \"waiting for the package manager: \$output\"; sleep 3 ;; *) break ;; esac
 		done
 		echo \"\$output\"; exit 1" </dev/null >&2 ||

@@ -21,8 +21,13 @@ END
 
 echo "== interrupted while another program has dpkg on host 2"
 ssh root@$HOST2 'perl -MFcntl -e "open(F, q(>>/var/lib/dpkg/lock-frontend)); my \$l = pack(q(s s x!8 l! l! i), F_WRLCK, 0, 0, 0, 0); fcntl(F, F_SETLK, \$l) or die; sleep 1000" >/dev/null 2>&1 & echo $! >/tmp/holder'
-! timeout -s INT 30 sh /old/hosts.sh --db app=$db --user app $hosts || fail "host 2 was set up with dpkg's lock held"
-until_true ssh root@$HOST2 '! pgrep -f "[d]pkg --force-confold"' # it would race with the next run
+interrupt() {
+	! timeout -s INT 30 sh /old/hosts.sh --db app=$db --user app $hosts || fail "host 2 was set up with dpkg's lock held"
+	until_true ssh root@$HOST2 '! pgrep -f "[d]pkg --force-confold"' # it would race with the next run
+}
+interrupt
+ssh root@$HOST2 'mkdir /srv/stage && ln -s /srv/stage /var/cache/lsnode-setup' # as on a host whose /var/cache is full
+interrupt
 ssh root@$HOST2 'kill $(cat /tmp/holder)'
 set_up
 [ "$(status $HOST1 | grep -c '"voter": true')" = 3 ] || fail "there are not three voters"
