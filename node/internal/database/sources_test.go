@@ -69,6 +69,7 @@ func TestCopyLeavesASlowSource(t *testing.T) {
 				if slow.Add(int64(n)) > hotSize/3 {
 					select {
 					case <-closed.Done():
+						conn.Close() // the follower's Close wakes this reader first, which could then read the rest
 					case <-time.After(time.Minute):
 					}
 				}
