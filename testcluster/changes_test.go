@@ -61,10 +61,7 @@ func TestRowChanges(t *testing.T) {
 	reading.Wait()
 	ctx, stop = context.WithTimeout(w.ctx, time.Minute)
 	defer stop()
-	status, err := w.primary().Status(w.ctx)
-	testenv.Must(w.t, err)
-	end, err := walstream.ParseBookmark(status.Database(testcluster.DatabaseName).Bookmark)
-	testenv.Must(w.t, err)
+	end := w.lastCommit()
 	for i, m := range mirrors {
 		testenv.Must(w.t, m.Follow(ctx, w.Nodes, i, func() walstream.Position { return end }))
 		testenv.Must(w.t, m.Check(w.ctx, heir.DB(testcluster.DatabaseName)))

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // syncResponse is the HTTP status code and JSON body of the response to a sync request.
@@ -38,6 +39,15 @@ func (w *world) sync(n *testcluster.Node, timeout time.Duration) (syncResponse, 
 	defer res.Body.Close()
 	a := syncResponse{Code: res.StatusCode}
 	return a, json.NewDecoder(res.Body).Decode(&a)
+}
+
+// lastCommit returns the position of the default database's last commit. The primary's status can be behind it,
+// whereas a sync first reads the WAL to its end.
+func (w *world) lastCommit() walstream.Position {
+	w.t.Helper()
+	end, err := walstream.ParseBookmark(w.mustSync(w.primary(), 30*time.Second, http.StatusOK).Bookmark)
+	testenv.Must(w.t, err)
+	return end
 }
 
 // mustSync sends n a sync request and fails the test unless the HTTP status is code.

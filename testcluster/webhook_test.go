@@ -81,10 +81,7 @@ func TestWebhookOverFailover(t *testing.T) {
 		w.finish(banks[n])
 	}
 	testenv.Must(w.t, w.WaitSettled(w.ctx))
-	status, err := w.primary().Status(w.ctx)
-	testenv.Must(w.t, err)
-	end, err := walstream.ParseBookmark(status.Database(testcluster.DatabaseName).Bookmark)
-	testenv.Must(w.t, err)
+	end := w.lastCommit()
 	w.waitUntil("all changes", func() bool { at, _ := s.at(); return at.Compare(end) >= 0 })
 	s.mu.Lock()
 	defer s.mu.Unlock()
