@@ -92,10 +92,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 	// all rows.
 	caughtUp := func(begins int) {
 		t.Helper()
-		status, err := a.primary().Status(a.ctx)
-		testenv.Must(a.t, err)
-		end, err := walstream.ParseBookmark(status.Database(testcluster.DatabaseName).Bookmark)
-		testenv.Must(a.t, err)
+		end := a.lastCommit()
 		testenv.Must(a.t, reader.Follow(a.ctx, a.Nodes[1:], 0, func() walstream.Position { return end }))
 		testenv.Must(a.t, reader.Check(a.ctx, primary.DB(testcluster.DatabaseName)))
 		if reader.Begins != begins {
@@ -111,8 +108,6 @@ func TestRowChangesOfRollback(t *testing.T) {
 	written()
 	point := a.waitArchived(primary)
 	written()
-	// The next step reads the primary's position from its status. That position advances only when lsnode reads
-	// new commits from the WAL. waitArchived sends a sync request, which makes lsnode read them all now.
 	a.waitArchived(primary)
 	caughtUp(1)
 	before := len(reader.Events)
