@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/founding"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // respond gives every request for a method the same result.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
-	"github.com/lsnode/lsnode/cluster/reconfig"
+	"github.com/lsnode/lsnode/cluster/internal/reconfig"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 

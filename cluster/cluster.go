@@ -11,17 +11,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/adaptive"
 	"github.com/lsnode/lsnode/cluster/founding"
 	"github.com/lsnode/lsnode/cluster/identity"
+	"github.com/lsnode/lsnode/cluster/internal/adaptive"
+	"github.com/lsnode/lsnode/cluster/internal/joining"
 	"github.com/lsnode/lsnode/cluster/internal/presence"
-	"github.com/lsnode/lsnode/cluster/joining"
+	"github.com/lsnode/lsnode/cluster/internal/reconfig"
+	"github.com/lsnode/lsnode/cluster/internal/rotation"
+	"github.com/lsnode/lsnode/cluster/internal/succession"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
-	"github.com/lsnode/lsnode/cluster/reconfig"
-	"github.com/lsnode/lsnode/cluster/rotation"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/cluster/succession"
 )
 
 // Cluster is this node's membership in a cluster. Call [Open] first. A new node must then call either Bootstrap

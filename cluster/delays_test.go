@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/joining"
+	"github.com/lsnode/lsnode/cluster/internal/joining"
 )
 
 // If a removed node campaigns for primary, its election is postponed so that it can learn of its removal.

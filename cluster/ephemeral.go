@@ -7,9 +7,9 @@ import (
 	"maps"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
 )
 
 // An ephemeral replica is a read replica whose membership ends without an operator:

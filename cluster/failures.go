@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // maxCandidacyPause is the longest time between the candidacies of a node that keeps failing.

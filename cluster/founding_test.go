@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/internal/logtest"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/network"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/network"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

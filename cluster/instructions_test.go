@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 func TestWorkingClusterIgnoresMisdirectedRequests(t *testing.T) {

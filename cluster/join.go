@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/discover"
-	"github.com/lsnode/lsnode/cluster/joining"
+	"github.com/lsnode/lsnode/cluster/internal/joining"
 	"github.com/lsnode/lsnode/cluster/member"
 )
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // A node that joins through a follower while the leader is dead retries until there is a new leader.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Remove removes the member with the given name or ID, and returns once the change is committed. It returns

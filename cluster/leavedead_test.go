@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 func TestLeaveDoesNotWaitForEachDeadMember(t *testing.T) {

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/adaptive"
+	"github.com/lsnode/lsnode/cluster/internal/adaptive"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/joining"
+	"github.com/lsnode/lsnode/cluster/internal/joining"
+	"github.com/lsnode/lsnode/cluster/internal/reconfig"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
-	"github.com/lsnode/lsnode/cluster/reconfig"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/lsnode/lsnode/cluster/recovery"
+	"github.com/lsnode/lsnode/cluster/internal/recovery"
 )
 
 // Recovery gives access to the membership state of a stopped node, so that it can continue alone after the

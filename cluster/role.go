@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/internal/reconfig"
+	"github.com/lsnode/lsnode/cluster/internal/succession"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
-	"github.com/lsnode/lsnode/cluster/reconfig"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/cluster/succession"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Role is a node's current function in the cluster.

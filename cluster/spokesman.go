@@ -1,8 +1,8 @@
 package cluster
 
 import (
+	"github.com/lsnode/lsnode/cluster/internal/succession"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/cluster/succession"
 )
 
 // Peer is a node's ID and address, for use by another process on a member's host.

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/internal/succession"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/cluster/succession"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // A switchover that names no target prefers the voter that [successorSearch.compare] ranks highest. It waits up to

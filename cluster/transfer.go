@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // TransferPrimary is like [Cluster.Switchover] to the node with the given ID, but also works if this primary is

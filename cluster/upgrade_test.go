@@ -13,8 +13,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/consensus"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // appendEntry appends an entry to a stopped node's Raft log, as if a leader of another version had written

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // emptyData is the Data of a node without databases. It supports only the methods that a vote needs.

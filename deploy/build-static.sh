@@ -19,7 +19,7 @@ mkdir -p "$dir"
 # Build the SQLite extension lsnode.so for embedding, so that "lsnode extension" works without a
 # compiler. The generator runs here, so it is built for this machine even when cross-compiling.
 arch="$(go env GOARCH)"
-(cd node/extension && CGO_ENABLED=0 GOOS="$(go env GOHOSTOS)" GOARCH="$(go env GOHOSTARCH)" go run ./generate "$arch")
+(cd internal/optional/extension && CGO_ENABLED=0 GOOS="$(go env GOHOSTOS)" GOARCH="$(go env GOHOSTARCH)" go run ./generate "$arch")
 for package in "$@"; do
 	CGO_ENABLED=1 go build -trimpath \
 		-tags netgo,osusergo,sqlite_omit_load_extension,sqlite_fts5,sqlite_math_functions,sqlite_dbstat \

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lsnode/lsnode/internal/core/database/stray"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/stray"
 )
 
 // accept implements [api.Config].Accept.

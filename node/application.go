@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/optional/app/once"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/app/once"
 )
 
 var _ api.AppRestarter = (*Node)(nil)

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A follower's status and metrics show the archive state that the primary sees, even while no commits are

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/core/replication"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/health"
-	"github.com/lsnode/lsnode/node/internal/replication"
 	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/walstream"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/core/confirm"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

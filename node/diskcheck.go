@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // diskCheckRest is how many times longer checkDisks rests than it works, so that it does not slow down a restart.

@@ -17,10 +17,10 @@ import (
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/confirm"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/confirm"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 	"github.com/lsnode/lsnode/node/sqldriver"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

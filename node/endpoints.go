@@ -10,7 +10,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/sys/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 )

@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/internal/optional/extension"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/extension"
 	"github.com/lsnode/lsnode/walstream"
 )
 

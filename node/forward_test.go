@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // Only the primary serves Client.Verify and Client.Sync, so a follower normally rejects both. If an authorized

@@ -6,12 +6,12 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/core/database/guard"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/database/guard"
-	"github.com/lsnode/lsnode/node/internal/host/background"
 )
 
 // errGuardFenced ends this node's term as primary. It means that the node's guard process considered the node

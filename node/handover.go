@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
+	"github.com/lsnode/lsnode/internal/core/gate"
 	"github.com/lsnode/lsnode/node/internal/handover"
-	"github.com/lsnode/lsnode/node/internal/handover/gate"
 )
 
 // Handover implements [cluster.Data]. It blocks writers on all databases, sends the remaining commits,

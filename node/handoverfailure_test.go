@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/internal/handover"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

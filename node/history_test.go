@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 )
 
 func TestFirstWrite(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/app/hook"
-	"github.com/lsnode/lsnode/node/internal/host/background"
-	"github.com/lsnode/lsnode/walstream/nudge"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/optional/app/hook"
+	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
 )
 
 // openHooks creates the runner for the configured hooks.

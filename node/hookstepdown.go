@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/node/internal/handover/gate"
+	"github.com/lsnode/lsnode/internal/core/gate"
 )
 
 const (

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/retained"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/retained"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 

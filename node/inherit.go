@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/internal/archiving"
-	"github.com/lsnode/lsnode/node/internal/handover/gate"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/archiving"
+	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 const (

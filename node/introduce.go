@@ -6,7 +6,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/node/internal/replication"
+	"github.com/lsnode/lsnode/internal/core/replication"
 )
 
 // handleIntroduce serves [replication.MethodIntroduce].

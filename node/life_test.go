@@ -20,9 +20,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/retained"
-	"github.com/lsnode/lsnode/internal/virtualtest"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/retained"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

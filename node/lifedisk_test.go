@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/vdisk"
+	"github.com/lsnode/lsnode/internal/sys/vdisk"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )

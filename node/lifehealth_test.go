@@ -13,9 +13,9 @@ import (
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/testcluster/alerttest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

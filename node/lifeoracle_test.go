@@ -15,7 +15,7 @@ import (
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/node/quarantine"
+	"github.com/lsnode/lsnode/internal/core/database/quarantine"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

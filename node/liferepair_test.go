@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // An audit can take a day. Its node may meanwhile repair a damaged page and become primary, and must then keep that role.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/promise"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -10,11 +10,11 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/core/ledger"
+	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
-	"github.com/lsnode/lsnode/node/internal/ledger"
-	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

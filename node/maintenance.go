@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/replication"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/replication"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // Pause implements [api.Maintenance].

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/core/metrics"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
 // newMetrics creates this node's metrics.

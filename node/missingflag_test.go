@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 )
 

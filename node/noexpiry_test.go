@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
-	"github.com/lsnode/lsnode/node/internal/units"
+	"github.com/lsnode/lsnode/internal/core/units"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // The history is from 2001. It survives a retention without expiry, and expires once a period is set again.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/host/pathowner"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/sys/pathowner"
 )
 
 // recordPaths records this member's data directory at its database paths; see package pathowner.

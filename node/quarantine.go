@@ -1,6 +1,6 @@
 package node
 
-import "github.com/lsnode/lsnode/node/quarantine"
+import "github.com/lsnode/lsnode/internal/core/database/quarantine"
 
 // Kept describes one entry of a [Quarantine].
 type Kept = quarantine.Entry

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/optional/app"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/app"
 )
 
 // prepare is like [Config.Prepare], but may accept a missing directory of a supervised application. The supervisor then reports

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/internal/handover/gate"
+	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 const (

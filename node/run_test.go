@@ -16,13 +16,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/optional/extension"
+	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/extension"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
-	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // testNode is a complete node that runs in the test process.

@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // watchSchemas checks that SQLite can parse each database's schema, until ctx is done. A read replica leaves that to the

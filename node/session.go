@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/ledger"
-	"github.com/lsnode/lsnode/node/internal/replication/quorum"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/ledger"
+	"github.com/lsnode/lsnode/internal/core/replication/quorum"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/stream"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

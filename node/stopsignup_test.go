@@ -7,9 +7,9 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	storeopen "github.com/lsnode/lsnode/archive/store/open"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

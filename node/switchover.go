@@ -7,8 +7,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/core/replication"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/replication"
 )
 
 const (

@@ -17,12 +17,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/core/database/release"
+	"github.com/lsnode/lsnode/internal/core/ledger"
+	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
-	"github.com/lsnode/lsnode/node/internal/database/release"
-	"github.com/lsnode/lsnode/node/internal/ledger"
-	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )

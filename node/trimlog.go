@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/archive/archiver"
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/core/database/release"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/dbtest"
-	"github.com/lsnode/lsnode/node/internal/database/release"
-	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

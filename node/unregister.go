@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // lastCommitsTimeout limits how long Unregister waits for the archive, which it must be able to do without.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 // The candidate relies on the reported position, so the old primary must not extend the voter's log afterwards.

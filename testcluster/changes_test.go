@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/mirror"

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

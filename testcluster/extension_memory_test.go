@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/extension/native"
+	"github.com/lsnode/lsnode/internal/optional/extension/native"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

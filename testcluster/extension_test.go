@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/extension"
+	"github.com/lsnode/lsnode/internal/optional/extension"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/ondisk/ondisktest"
+	"github.com/lsnode/lsnode/internal/sys/ondisk/ondisktest"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

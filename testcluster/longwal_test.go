@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/testenv"

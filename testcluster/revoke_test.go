@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

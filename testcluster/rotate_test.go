@@ -16,7 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/testenv"

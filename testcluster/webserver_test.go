@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/testenv"

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/internal/ltxstream"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 )
 
 const observeEvery = 50 * time.Millisecond

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/renewal"
+	"github.com/lsnode/lsnode/internal/sys/renewal"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

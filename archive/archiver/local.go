@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/diskpace"
+	"github.com/lsnode/lsnode/internal/sys/diskpace"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/capability"
+	"github.com/lsnode/lsnode/internal/sys/capability"
 )
 
 // snapshotForNewRecipients requests a snapshot if a restore would need outdated encryption keys. Recipients are

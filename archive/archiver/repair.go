@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/compose"
+	"github.com/lsnode/lsnode/archive/internal/compose"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/capability"
+	"github.com/lsnode/lsnode/internal/sys/capability"
 )
 
 // withRepair runs the given function. If the function fails on a missing or damaged object, withRepair

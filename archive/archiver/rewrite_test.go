@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/compose"
+	"github.com/lsnode/lsnode/archive/internal/compose"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"

@@ -9,11 +9,11 @@ import (
 	"math"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/compose"
+	"github.com/lsnode/lsnode/archive/internal/compose"
 	"github.com/lsnode/lsnode/archive/internal/ltxstream"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/pace"
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/coldstorage"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/compose"
+	"github.com/lsnode/lsnode/archive/internal/compose"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 	"github.com/lsnode/lsnode/walstream"
 )
 

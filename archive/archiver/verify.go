@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 

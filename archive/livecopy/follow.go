@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
-	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Place is an archive destination, such as a bucket or a directory, that holds the database.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 const (

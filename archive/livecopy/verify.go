@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
-	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // scan rebuilds the table of page checksums by reading the entire replica, and records the given position as

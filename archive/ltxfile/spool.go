@@ -5,8 +5,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/lsnode/lsnode/internal/diskpace"
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/diskpace"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // spoolInMemory is the number of bytes that a Spool buffers before it spills to a file.

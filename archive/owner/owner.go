@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/internal/unconditional"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Errors that callers test for.

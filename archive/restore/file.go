@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/fileaccess"
-	"github.com/lsnode/lsnode/internal/symlink"
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/fileaccess"
+	"github.com/lsnode/lsnode/internal/sys/symlink"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
 // smallArchive builds a small archive in memory. It returns the store, the expected database contents (a

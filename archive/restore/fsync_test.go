@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 )
 
 // No crash may leave the old database without its WAL, or the new database with the old WAL.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/layout"
-	"github.com/lsnode/lsnode/internal/litestream03"
+	"github.com/lsnode/lsnode/archive/litestream03"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/archive/ltxfile"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Store is the object storage that holds the archive voter's state, a [Record]. Its methods must be safe for

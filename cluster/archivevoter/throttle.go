@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // BusyError reports that the store rejected a write because of a rate limit. The write did not take effect.

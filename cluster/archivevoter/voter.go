@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Config holds the settings that a host needs to use the archive as a Raft voter.

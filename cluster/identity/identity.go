@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // ErrOtherCluster is wrapped when a data directory already belongs to a different cluster.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/mux"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
 )
 
 // ForgetFormerMembers periodically releases what this node has cached about nodes that are no longer members:

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/lsnode/lsnode/cluster/gossip"
+	"github.com/lsnode/lsnode/cluster/internal/gossip"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // gossipRunner owns the gossip instance, which starts once the cluster ID is known, forwards its

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
 )
 
 // Gossip probes over UDP, so it declares healthy members dead if UDP is blocked. A node therefore pings such members

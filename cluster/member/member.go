@@ -11,17 +11,17 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
-	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/internal/advertise"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/internal/foreign"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // Config identifies a node and configures how other nodes reach it.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
-	"github.com/lsnode/lsnode/cluster/consensus"
+	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 func TestArchiveReportsShareOneNotification(t *testing.T) {

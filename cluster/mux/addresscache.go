@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/atomicfile"
+	"github.com/lsnode/lsnode/internal/sys/atomicfile"
 )
 
 // headStart is the longest that Dial tries the given address alone, before it also tries the node's cached

@@ -20,9 +20,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/internal/foreign"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/network"
-	"github.com/lsnode/lsnode/walstream/rawio"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/network"
+	"github.com/lsnode/lsnode/internal/sys/rawio"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // promiseFile names the file in the data directory that stores a minimum epoch. When this node votes for a

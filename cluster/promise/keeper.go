@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/vtime"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/notify"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 // ErrLeaseLost means that the primary no longer holds its lease, which ends its term. Usually a quorum did

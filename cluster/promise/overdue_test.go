@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/virtualtest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 func TestLeaseIsOverdueUntilRenewalsAreSteady(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
 )
 
 // Voters grant leases to the primary, up to a maximum duration that changes with demand. recordInterval is how

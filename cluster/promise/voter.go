@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // ErrPromised means that a voter rejects a request as outdated, usually because it has already accepted a

@@ -13,8 +13,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/lease"
-	"github.com/lsnode/lsnode/internal/virtualtest"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
 
 func open(t *testing.T, dir string) *Voter {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/sys/network"
 )
 
 // dialTimeout limits one connection attempt, which concurrent callers share. It covers the TCP and TLS handshakes

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // HeldFile is the name of the file in a data directory that stores the node's progress in replacing the cluster

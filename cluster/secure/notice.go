@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lsnode/lsnode/internal/network"
+	"github.com/lsnode/lsnode/internal/sys/network"
 )
 
 // noticeProtocol is the ALPN with which a client asks for a [Notice].

@@ -5,7 +5,7 @@ package main
 import (
 	"context"
 
-	"github.com/lsnode/lsnode/node/cli"
+	"github.com/lsnode/lsnode/cmd/lsnode/internal/cli"
 	"github.com/lsnode/lsnode/testcluster/demo"
 )
 

@@ -1,12 +1,12 @@
 // Command lsnode replicates ordinary SQLite files between hosts.
 //
-// Run "lsnode --help" for usage. The commands are defined in package node/cli.
+// Run "lsnode --help" for usage. The commands are defined in package cmd/lsnode/internal/cli.
 package main
 
 import (
 	"os"
 
-	"github.com/lsnode/lsnode/node/cli"
+	"github.com/lsnode/lsnode/cmd/lsnode/internal/cli"
 )
 
 // release, if set, is the version that the binary reports. It overrides the version in Go's build

@@ -17,15 +17,15 @@ import (
 var allowedCallers = map[string][]string{
 	// The "archiving" package may call sqlitedb.Open too. Before it bootstraps a cluster from a file, it must
 	// check that the file is not another cluster's replica.
-	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving", "node/internal/database/release"},
-	"sqlitefile.NewWriter":        {"node/internal/database/dbfile", "node/internal/database/release"},
-	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},
-	"apply.Create":                {"node/internal/database"},
-	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
-	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
-	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	"apply.RemovePlaceholder":     {"node/internal/database/dbfile"},
-	"apply.Release":               {"node/internal/database/dbfile", "node/internal/database/release", "archive/livecopy"},
+	"sqlitedb.Open":               {"internal/core/database/dbfile", "archive/livecopy", "internal/core/archiving", "internal/core/database/release"},
+	"sqlitefile.NewWriter":        {"internal/core/database/dbfile", "internal/core/database/release"},
+	"apply.Open":                  {"internal/core/database/dbfile", "archive/livecopy"},
+	"apply.Create":                {"internal/core/database"},
+	"apply.CreateWith":            {"internal/core/database", "archive/livecopy"},
+	"apply.CreatePlaceholder":     {"internal/core/database/dbfile"},
+	"apply.CreatePlaceholderLike": {"internal/core/database/dbfile", "archive/livecopy"},
+	"apply.RemovePlaceholder":     {"internal/core/database/dbfile"},
+	"apply.Release":               {"internal/core/database/dbfile", "internal/core/database/release", "archive/livecopy"},
 }
 
 // forbiddenCalls returns the names of the functions that a Go source file uses in violation of the
@@ -57,7 +57,7 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 		return file
 	}
 	const bad = "package node\nfunc f() { sqlitefile.NewWriter(x) }"
-	if got := forbiddenCalls("node", parse("bad.go", bad)); len(got) != 1 || len(forbiddenCalls("node/internal/database/dbfile", parse("bad.go", bad))) != 0 {
+	if got := forbiddenCalls("node", parse("bad.go", bad)); len(got) != 1 || len(forbiddenCalls("internal/core/database/dbfile", parse("bad.go", bad))) != 0 {
 		t.Errorf("a write past SQLite in package node: %v", got)
 	}
 	for dir, files := range productSources(t) {

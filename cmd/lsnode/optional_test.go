@@ -20,17 +20,17 @@ import (
 // capability.Find for a store.
 var optionalInterfaces = map[string][]string{
 	// Released programs implement these. Package node asserts at compile time that its own types do.
-	"cluster":    {"DiskData"},
-	"node/api":   {"AppRestarter", "ArchiveSyncer", "ArchiveTester", "Backfiller", "Deleter", "NewDiskSnapshotter", "OnceRunner"},
-	"node/proxy": {"ChangeTracker", "CloseWrite", "NetConn"},
+	"cluster":                 {"DiskData"},
+	"node/api":                {"AppRestarter", "ArchiveSyncer", "ArchiveTester", "Backfiller", "Deleter", "NewDiskSnapshotter", "OnceRunner"},
+	"internal/optional/proxy": {"ChangeTracker", "CloseWrite", "NetConn"},
 
 	// Like the last two above, these inspect connections, errors and panics of the standard library.
 	"cluster/mux":             {"simulatedConn"},
-	"walstream/rawio":         {"socket"},
-	"node/internal/archiving": {"Unwrap"},
+	"internal/sys/rawio":      {"socket"},
+	"internal/core/archiving": {"Unwrap"},
 
-	"internal/capability": {"Unwrap"},
-	"internal/network":    {"Network"}, // a context's value
+	"internal/sys/capability": {"Unwrap"},
+	"internal/sys/network":    {"Network"}, // a context's value
 }
 
 func TestNoNewOptionalInterfaces(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/onprimary"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/lsnode/lsnode/internal/atomicfile"
-	"github.com/lsnode/lsnode/internal/ownedfile"
+	"github.com/lsnode/lsnode/internal/sys/atomicfile"
+	"github.com/lsnode/lsnode/internal/sys/ownedfile"
 )
 
 // Files in the data directory: addressFile records the running node's HTTP address, and TokenFile holds the

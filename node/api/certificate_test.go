@@ -20,8 +20,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/atomicfile"
-	"github.com/lsnode/lsnode/node/api/certificate"
+	"github.com/lsnode/lsnode/internal/core/certificate"
+	"github.com/lsnode/lsnode/internal/sys/atomicfile"
 )
 
 // authority is a certificate authority for tests.

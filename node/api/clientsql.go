@@ -8,9 +8,9 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // SQLCall is a request for [Client.OpenSQL].

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 )
 
 // eventLog returns an event log that holds at most 8 non-commit events, and adds n role events to it.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/health"
-	"github.com/lsnode/lsnode/node/internal/units"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/core/units"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/listener/listenertest"
+	"github.com/lsnode/lsnode/internal/sys/listener/listenertest"
 	"github.com/lsnode/lsnode/walstream"
 )
 

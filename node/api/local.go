@@ -15,9 +15,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/atomicfile"
-	"github.com/lsnode/lsnode/internal/ownedfile"
-	"github.com/lsnode/lsnode/node/api/certificate"
+	"github.com/lsnode/lsnode/internal/core/certificate"
+	"github.com/lsnode/lsnode/internal/sys/atomicfile"
+	"github.com/lsnode/lsnode/internal/sys/ownedfile"
 )
 
 // clientFile is the file in the data directory that holds a client certificate and key for local clients. A

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/onprimary"
+	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 )
 
 // Command is a command that "lsnode on-primary" is running.

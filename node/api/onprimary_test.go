@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/lsnode/lsnode/node/internal/onprimary"
+	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 )
 
 // commandRegistry returns the registry of a node whose role never changes.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/lsnode/lsnode/node/api/certificate"
+	"github.com/lsnode/lsnode/internal/core/certificate"
 )
 
 // Certificate is the TLS certificate of a node's HTTP API. See [certificate.Certificate].

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/atomicfile"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/sys/atomicfile"
+	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -17,13 +17,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/confirm"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/health"
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/internal/host/listener"
-	"github.com/lsnode/lsnode/node/internal/onprimary"
-	"github.com/lsnode/lsnode/walstream/rawio"
+	"github.com/lsnode/lsnode/internal/core/confirm"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/internal/sys/listener"
+	"github.com/lsnode/lsnode/internal/sys/rawio"
 )
 
 // Config configures a [Server].

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/internal/units"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/core/units"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 func TestSQLRequestsShareABudget(t *testing.T) {

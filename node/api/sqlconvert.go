@@ -10,8 +10,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // This file and sqlstatements.go serve libSQL's older, stateless HTTP protocols by translating to and from the

@@ -8,11 +8,11 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
-// The first line and the last line of a complete SQL dump, as package node/internal/sql/dump writes them.
+// The first line and the last line of a complete SQL dump, as package internal/optional/sql/dump writes them.
 const (
 	dumpStart = "PRAGMA foreign_keys=OFF;\n"
 	dumpEnd   = "\nCOMMIT;\n"

@@ -3,8 +3,8 @@ package api
 import (
 	"net/http"
 
-	"github.com/lsnode/lsnode/node/internal/host/budget"
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // queueSQL lets a large request wait for its turn before its body is read.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // These grace periods let a client finish a write that it started just before its token was revoked. The values

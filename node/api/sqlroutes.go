@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // sqlRoutes returns the routes of libSQL's HTTP protocols, or none if Config.SQL is nil. Clients normally

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // cannedSQL is a fake node with the database "app". It streams a fixed response to every SQL request.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // convertStatements converts a request in libSQL's oldest protocol, {"statements": […]}, to a batch that stops

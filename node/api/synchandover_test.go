@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/core/confirm"
 )
 
 // errHandedOver is the error of a node that has handed over the commits from three hours to one hour ago.

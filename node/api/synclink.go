@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/core/confirm"
 )
 
 const (

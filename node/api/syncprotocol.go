@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/core/confirm"
 )
 
 // syncProtocol names the protocol to which a connection is upgraded for repeated syncs. Each line from the

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/optional/cdc/sink"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
 // Prepared holds the values that [Config.Prepare] resolves on this host.

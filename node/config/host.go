@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/store/storeurl"
-	"github.com/lsnode/lsnode/internal/symlink"
+	"github.com/lsnode/lsnode/internal/sys/symlink"
 	"golang.org/x/sys/unix"
 )
 

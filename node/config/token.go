@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // NewToken returns the text of a new cluster token.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/core/confirm"
 )
 
 // This file queries a connection's own state. It uses only SQL, which is all that the wrapped drivers have in common.

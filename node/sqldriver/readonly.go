@@ -3,7 +3,7 @@ package sqldriver
 import (
 	"strings"
 
-	"github.com/lsnode/lsnode/walstream/sqltext"
+	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
 // isReadOnly reports whether every statement in query leaves the database's content unchanged. When in doubt it

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
-	"github.com/lsnode/lsnode/internal/confirm"
+	"github.com/lsnode/lsnode/internal/core/confirm"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/shellword"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 )
 
 const cgroupRoot = "/sys/fs/cgroup"

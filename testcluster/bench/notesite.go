@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/shellword"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/testcluster"
 )
 

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/testcluster"
 )
 

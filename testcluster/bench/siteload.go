@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // visitPause is the pause between a browser's requests.

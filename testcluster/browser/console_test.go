@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/sql/hrana"
-	"github.com/lsnode/lsnode/node/web"
+	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 // sqlBackend is a fake node with one database, whose table contains text that looks like HTML.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/web"
 )
 
 func TestPageListsDatabasesWithProblemsFirstAndTheRestOnRequest(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/web"
 )
 
 // scripted is a fake node that reports whichever cluster overview the test has stored in it.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/web"
 )
 
 // manyReplicas returns the overview of three voters and 40 read replicas, of which one is down, one is lagging,

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/web"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/debiantest"
+	"github.com/lsnode/lsnode/internal/sys/debiantest"
 	"github.com/lsnode/lsnode/testcluster/s3server"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

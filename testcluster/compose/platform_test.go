@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/testcluster/s3server"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/testcluster"
 )
 

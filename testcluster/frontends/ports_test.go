@@ -9,7 +9,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lsnode/lsnode/walstream/sqltext"
+	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
 // tables is the content of a database, by table name and row key. Events and SQL queries are both converted to

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

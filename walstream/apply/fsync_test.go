@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"

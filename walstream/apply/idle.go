@@ -3,7 +3,7 @@ package apply
 import (
 	"time"
 
-	"github.com/lsnode/lsnode/walstream/nudge"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
 )
 
 // idleCheckpointDelay returns how much longer the checkpoint of an idle replica may wait, given the time of the last

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/retained"
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/retained"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 

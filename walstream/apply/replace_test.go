@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
 // Create works on a file system that does not support renameat2 flags. This test reruns the main tests of

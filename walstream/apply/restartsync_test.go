@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/vdisk"
+	"github.com/lsnode/lsnode/internal/sys/vdisk"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
 )

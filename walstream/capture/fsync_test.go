@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/capture"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 	"golang.org/x/sys/unix"
 )
 

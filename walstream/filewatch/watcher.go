@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/inotify"
-	"github.com/lsnode/lsnode/internal/vtime"
-	"github.com/lsnode/lsnode/walstream/nudge"
+	"github.com/lsnode/lsnode/internal/sys/inotify"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 // A file is watched with one of two inotify masks: armedMask reports writes, and mutedMask does not. Both

@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // File layout. All integers are big-endian, and numbers in parentheses are sizes in bytes.

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 

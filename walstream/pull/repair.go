@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 	"github.com/lsnode/lsnode/walstream/pagesum"

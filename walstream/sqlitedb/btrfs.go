@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 )
 
 // checkIndexWritable returns an error that wraps ENOSPC if a connection could crash the process. Even a reader writes

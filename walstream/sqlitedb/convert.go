@@ -9,7 +9,7 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/mattn/go-sqlite3"
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 

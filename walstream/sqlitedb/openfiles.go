@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/retained"
+	"github.com/lsnode/lsnode/internal/sys/retained"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/quickcheck"
-	"github.com/lsnode/lsnode/internal/quickcheck/finding"
+	"github.com/lsnode/lsnode/internal/sys/quickcheck"
+	"github.com/lsnode/lsnode/internal/sys/quickcheck/finding"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )

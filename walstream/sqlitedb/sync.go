@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/lsnode/lsnode/internal/vdisk"
+	"github.com/lsnode/lsnode/internal/sys/vdisk"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 // These constants control when unused C and Go memory is returned to the operating system. The C library

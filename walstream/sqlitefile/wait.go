@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 // #include <errno.h>

@@ -10,7 +10,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/lsnode/lsnode/internal/vdisk"
+	"github.com/lsnode/lsnode/internal/sys/vdisk"
 )
 
 // ErrTornIndex means that the wal-index header is invalid: a writer died while updating it, or the index is

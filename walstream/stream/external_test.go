@@ -13,10 +13,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/lsnode/lsnode/internal/sys/nudge"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
-	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // natsServer starts a NATS server on a TCP port, to act as an external server.

@@ -3,7 +3,7 @@ package stream
 import (
 	"sync"
 
-	"github.com/lsnode/lsnode/walstream/nudge"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
 )
 
 // queue runs jobs in order, so that a caller does not wait for them. Each job holds a message in memory, and

@@ -7,7 +7,7 @@ import (
 	"iter"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // Append adds a transaction to the log. The transaction is durable after [Log.Sync].

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // recordRef is the location and size of one record of a transaction.

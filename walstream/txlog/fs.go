@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/ondisk"
-	"github.com/lsnode/lsnode/internal/vdisk"
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/ondisk"
+	"github.com/lsnode/lsnode/internal/sys/vdisk"
 )
 
 // fileSystem abstracts the log's directory so that tests can inject faults. Names are base names without a

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
-	"github.com/lsnode/lsnode/walstream/txlog/index"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/index"
 )
 
 // Log is a node's transaction log for all of its databases. Create one with [Open]. It is safe for

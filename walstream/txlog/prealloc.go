@@ -3,7 +3,7 @@ package txlog
 import (
 	"sync/atomic"
 
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
-	"github.com/lsnode/lsnode/walstream/txlog/index"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/index"
 )
 
 // Since iterates over the transactions of db after the given position. It stops where the log ended when the

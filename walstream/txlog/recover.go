@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
-	"github.com/lsnode/lsnode/walstream/txlog/index"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/index"
 )
 
 // recovery holds the state of Open while it rebuilds the index from the segment files.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 	"golang.org/x/sys/unix"
 )
 

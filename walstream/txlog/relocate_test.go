@@ -3,7 +3,7 @@ package txlog
 import (
 	"testing"
 
-	"github.com/lsnode/lsnode/internal/ondisk/ondisktest"
+	"github.com/lsnode/lsnode/internal/sys/ondisk/ondisktest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // handleDamage is called when reading the i-th segment fails with err at offset off. If the failure can be

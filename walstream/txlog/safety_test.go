@@ -11,7 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // memLog is a log in memory whose segments hold four small transactions each. Unlike TestCrash, its tests choose the

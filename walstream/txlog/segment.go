@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // segment is one file of the log.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/walstream/nudge"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // syncBatch is one fsync shared by any number of waiting callers.

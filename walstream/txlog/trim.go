@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // Dropped describes what [Log.Trim] removed from the log of one database.

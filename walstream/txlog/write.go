@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/space"
-	"github.com/lsnode/lsnode/walstream/nudge"
-	"github.com/lsnode/lsnode/walstream/txlog/format"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/space"
+	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
 // put appends one entry (frame) to the log, starting a new segment if the current one is full. After an fsync,

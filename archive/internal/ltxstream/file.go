@@ -17,8 +17,8 @@ import (
 	"io"
 
 	"github.com/lsnode/lsnode/archive/ltxfile"
-	"github.com/lsnode/lsnode/internal/space"
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/space"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -11,7 +11,7 @@ const step = 1_000_000
 func Same(a, b walstream.Epoch) bool { return a/step == b/step }
 
 // resetSkip is the number of epochs by which a cluster that was reset to a disk image moves past the archive's epoch.
-// It equals resetMargin in node/internal/archiving.
+// It equals resetMargin in internal/core/archiving.
 const resetSkip = 100
 
 // MayBeReset reports whether two epochs of one series are far enough apart for a reset to lie between them.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Parameter is the URL parameter that selects the emulation if it is false.

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/exchange"
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
-	"github.com/lsnode/lsnode/internal/coldstorage"
+	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // responseError formats a service error on one line. The SDK's own message takes about twenty lines.

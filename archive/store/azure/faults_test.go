@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/azure"
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
-	"github.com/lsnode/lsnode/internal/coldstorage"
+	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // interceptor sees each request before the fake server, and returns true if it has handled the request.

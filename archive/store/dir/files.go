@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/store/files"
 	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // sweep removes old temporary files left by crashed writers.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 )
 
 func TestChangesAreFsynced(t *testing.T) {

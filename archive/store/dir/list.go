@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 // List implements [store.Store]. On common local Linux file systems, a cache makes it cheap to list the last

@@ -8,8 +8,8 @@ import (
 	"os"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // readMeta reads an object's metadata. It returns nil if there is no metadata file, as with objects written

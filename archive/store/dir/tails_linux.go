@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/archive/store/files"
-	"github.com/lsnode/lsnode/internal/inotify"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/internal/sys/inotify"
 )
 
 const (

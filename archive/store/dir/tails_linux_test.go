@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

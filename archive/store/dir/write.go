@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 // Put implements [store.Store]. It takes these steps, and holds a file lock against other writers during the

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/httpclient"
+	"github.com/lsnode/lsnode/internal/sys/httpclient"
 )
 
 // Default values for the options of the HTTP-based stores.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // Part is the response to a range request.

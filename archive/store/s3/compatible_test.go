@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/coldstorage"
+	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // A delimited listing that starts after "a/" does not include "a/", even if the server returns that prefix.

@@ -15,7 +15,7 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"github.com/lsnode/lsnode/internal/s3region"
+	"github.com/lsnode/lsnode/internal/sys/s3region"
 )
 
 // region holds the region that a Store's requests are addressed to and signed for. If the user has named none, it

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/s3"
-	"github.com/lsnode/lsnode/internal/s3region"
+	"github.com/lsnode/lsnode/internal/sys/s3region"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store/sealed"
-	"github.com/lsnode/lsnode/walstream/durable/durabletest"
+	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 )
 
 func TestNewKeyIsFsynced(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"filippo.io/age"
 	"filippo.io/age/agessh"
 
-	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // EnsureKey generates a private key and writes it durably to path, readable only by its owner. If the file

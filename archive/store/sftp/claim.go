@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 const (

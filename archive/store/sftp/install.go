@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 // errDirKeepsVanishing reports that other writers repeatedly removed the object's directory.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
-	"github.com/lsnode/lsnode/internal/shellword"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 )
 
 // hostVerifier checks the server's host key against known_hosts files.

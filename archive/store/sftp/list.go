@@ -7,7 +7,7 @@ import (
 	"iter"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 // List implements [store.Store]. SFTP cannot read part of a directory, so List normally reads each directory

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/internal/probe"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 // maxConcurrentProbes limits the concurrent requests that check whether guessed file names exist.

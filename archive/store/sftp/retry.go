@@ -13,7 +13,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // withRetry calls f with an SFTP session. It retries with backoff, up to Options.Attempts attempts in total, if

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/store/files"
+	"github.com/lsnode/lsnode/archive/store/internal/files"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/atomicfile"
+	"github.com/lsnode/lsnode/internal/sys/atomicfile"
 )
 
 // Store wraps another store and caches downloads on disk. A download is cached once the caller has read all the

@@ -6,7 +6,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/internal/unconditional"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/capability"
+	"github.com/lsnode/lsnode/internal/sys/capability"
 )
 
 // capable is a store with every capability.

@@ -31,8 +31,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/mux"
-	"github.com/lsnode/lsnode/walstream/durable"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // Config holds the dependencies of an [Address].

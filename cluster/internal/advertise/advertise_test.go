@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/walstream/durable"
-	"github.com/lsnode/lsnode/walstream/notify"
+	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // testHost has a private network, a public one, and IPv6, with floating and temporary addresses.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 // lookupTimeout limits the DNS lookup of this host's name.

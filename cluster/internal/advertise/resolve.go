@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/discover"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
 )
 
 // Resolve looks up hostport; a nil resolver is the system's. If the name has several addresses, it prefers the previous

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/cluster/lease"
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
 // Now reads the lease clock, CLOCK_BOOTTIME. It never jumps and keeps running while the host is suspended.

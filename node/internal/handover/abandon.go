@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // DeliverAndAbandon performs the part of a switchover that needs no disk: it blocks the writers and sends their last

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/internal/host/background"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/cluster/majority"
-	"github.com/lsnode/lsnode/internal/space"
+	"github.com/lsnode/lsnode/internal/sys/space"
 )
 
 // explainFullDisk adds the way out to the error of a switchover that has failed for lack of space. A shutdown has already

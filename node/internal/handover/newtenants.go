@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // awaitNewTenants waits for the registration of the tenants that exist now, for at most handoverTimeout. It does not

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/archiving"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/archiving"
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 

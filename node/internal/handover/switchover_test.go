@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"golang.org/x/sys/unix"
 )

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/optional/app"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/app"
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/node/internal/archiving"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/internal/core/archiving"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // A backlog lists the commits that a primary had not delivered when its term ended.

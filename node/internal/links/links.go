@@ -24,10 +24,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
 // method is the RPC that carries a [report].

@@ -1,8 +1,8 @@
 package status
 
 import (
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // clockJump records that a primary dates its backups by a clock that the host no longer has. Only the operator knows

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/nudge"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // DirtySet collects the databases that have new commits to announce on the node's event stream. It is safe for

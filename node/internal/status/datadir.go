@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // maxNamedDatabases limits the names in a notice, because there can be thousands.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 	"github.com/lsnode/lsnode/node/internal/links"
 )
 

@@ -8,14 +8,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/backoff"
-	"github.com/lsnode/lsnode/internal/shellword"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/core/replication"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/health"
-	"github.com/lsnode/lsnode/node/internal/replication"
-	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 const (

@@ -3,9 +3,9 @@ package status
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // noRestartNotice returns a notice if --archive-failover can promote this node while its application stays read-only. A brief

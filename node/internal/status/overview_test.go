@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
 func TestLags(t *testing.T) {

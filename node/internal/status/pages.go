@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/lsnode/lsnode/node/internal/database"
-	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 

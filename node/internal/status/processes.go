@@ -3,11 +3,11 @@ package status
 import (
 	"time"
 
-	"github.com/lsnode/lsnode/internal/shellword"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/core/notices"
+	"github.com/lsnode/lsnode/internal/optional/app"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/app"
-	"github.com/lsnode/lsnode/node/internal/health"
-	"github.com/lsnode/lsnode/node/internal/notices"
 )
 
 // maxStarting is how long an application may take to become healthy, as in the alert LsnodeApplicationDown.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 func TestRemedyForAFailedProcess(t *testing.T) {

@@ -1,8 +1,8 @@
 package status
 
 import (
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // replaced records the databases whose file has recently been replaced or reset, so that the newest backup lacks earlier

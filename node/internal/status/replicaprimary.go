@@ -3,9 +3,9 @@ package status
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/core/notices"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
-	"github.com/lsnode/lsnode/node/internal/notices"
 )
 
 // replicaAsPrimary records that this node is primary although it runs with --nonvoter. The problem is transient if a

@@ -3,8 +3,8 @@ package status
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // Stalled returns the problem of a node on which the replication of the named databases makes no progress.

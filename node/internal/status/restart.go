@@ -3,7 +3,7 @@ package status
 import (
 	"slices"
 
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 )
 
 // lastReported returns the epoch of the newest primary in a node's stored events, or zero if there is none.

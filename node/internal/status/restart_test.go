@@ -3,8 +3,8 @@ package status
 import (
 	"testing"
 
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
 )
 
 // After a restart, old changes that Raft replays from its log produce no events.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/archiving"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/archiving"
 )
 
 const (

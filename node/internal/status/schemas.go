@@ -1,8 +1,8 @@
 package status
 
 import (
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // unparsableSchemas records the databases whose schema lsnode's SQLite cannot parse. Every host has the same schema, so

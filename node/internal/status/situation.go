@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/majority"
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // Situation derives the basis for advice from a node's status. archiveVotes says whether the archive is a voter, which

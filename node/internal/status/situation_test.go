@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // Each letter of hosts is a member, of which the first reports: v is a voter, p the primary, w a witness, x a dead voter,

@@ -3,8 +3,8 @@ package status
 import (
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // malformed records the databases in which the structure check has found damage. Their replicas and backups have the same

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/optional/rows"
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/rows"
 )
 
 // tableTracker determines which tables commits have modified. It reads the numbers of the written pages from

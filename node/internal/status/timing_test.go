@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
 )
 
 func TestTiming(t *testing.T) {

@@ -5,10 +5,10 @@ package status
 import (
 	"slices"
 
-	"github.com/lsnode/lsnode/internal/shellword"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/database/catalog"
-	"github.com/lsnode/lsnode/node/internal/health"
 )
 
 // renamedFiles records the registered databases whose file now has another name.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
 )
 
 // view is a snapshot of the cluster as this node sees it.

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/internal/backoff"
+	"github.com/lsnode/lsnode/internal/core/archiving"
+	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/internal/archiving"
 )
 
 // Watcher observes the cluster and emits an event for each change. Set all fields before calling Run.

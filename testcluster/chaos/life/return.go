@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/testcluster"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/lsnode/lsnode/internal/vtime"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )

@@ -1,0 +1,439 @@
+package child
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/sys/notify"
+	"github.com/lsnode/lsnode/internal/sys/oomscore"
+	"github.com/lsnode/lsnode/internal/sys/proctree"
+)
+
+// Config configures a Child.
+type Config struct {
+	Command string        // passed to /bin/sh -c; required
+	Grace   time.Duration // time between SIGTERM and SIGKILL; default 5 s
+	Group   func(int)     // called with the process group ID at each start, and with 0 after the exit; optional
+	Logger  *slog.Logger  // optional
+
+	Dir string   // working directory; default: that of this process
+	Env []string // NAME=VALUE entries that extend or override the environment of this process
+	// Supervise makes the Child restart the application with back-off if it exits on its own or cannot be
+	// started.
+	Supervise bool
+	// Recycles lets the application exit with status 0 in order to be restarted, as job workers do to limit their
+	// memory. If it has run for a second and leaves no process behind, the restart is immediate and no failure. That
+	// does not apply to a command with a pipe or a background job, which hide a failure, unless it sets pipefail.
+	Recycles bool
+	// NoForward keeps the signals that this process receives from the application, which is then always stopped
+	// with SIGTERM.
+	NoForward bool
+	// Worker lets the application stop its own children, as a job worker with a pool must. SIGTERM then goes to the
+	// first process and to the children of shells, instead of the whole process group.
+	Worker bool
+	Name   string // what messages call the process; default "application"
+}
+
+// Ended is the error that reports the application's exit status, whether it exited on its own or was
+// stopped.
+type Ended struct {
+	Status int // exit status as a shell reports it: 128 plus the signal number if a signal killed the process
+}
+
+// Error implements the error interface.
+func (e *Ended) Error() string {
+	return fmt.Sprintf("the application exited with status %d", e.Status)
+}
+
+// A Life value describes whether the application should run. The zero value means stopped. Changing from one
+// running Life to another restarts the application, so setting the Epoch field forces a restart at each
+// promotion.
+type Life struct {
+	Runs bool
+	// Epoch is the epoch in which this node is primary. Passing a different value to [Child.Want] restarts the
+	// application. Epoch is 0 if the application process is not tied to one term as primary.
+	Epoch uint64
+}
+
+// Child supervises an application. It is safe for concurrent use. Run must be called only once.
+type Child struct {
+	config Config
+
+	mu     sync.Mutex
+	wanted Life // desired state of the application, as last passed to Want; guarded by mu
+	// The current field holds the settings that the running application was started with, as passed to
+	// [Child.Want]. It is zero if the application is not running, and is guarded by mu.
+	current Life
+	group   int     // the application's process group while any of its processes is running, or 0; guarded by mu
+	program Program // how to start the application the next time; guarded by mu
+	// state is the status that [Child.State] returns, except for the Wanted field, which that method computes.
+	// It is guarded by mu.
+	state  State
+	change notify.Notifier // notified when any field that mu guards changes
+	killed atomic.Bool     // [Child.Kill] has ended the current run's process group
+	// killIsNear is set shortly before the kill that [Child.KillAfter] has planned.
+	killIsNear atomic.Bool
+
+	daemons daemonState // guarded by mu
+	// refused holds the processes for which the kernel has refused a signal. Only Run replaces it, under mu.
+	refused proctree.Table
+	// recycled is the request of the last run if that run has ended with the cause recycled. Only Run uses it.
+	recycled request
+}
+
+// New returns a Child whose application is not running.
+func New(config Config) *Child {
+	config.Grace = cmp.Or(config.Grace, 5*time.Second)
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
+	config.Name = cmp.Or(config.Name, "application")
+	if config.Group == nil {
+		config.Group = func(int) {}
+	}
+	return &Child{config: config, program: Program{Command: config.Command, Dir: config.Dir, Env: config.Env}}
+}
+
+// Want sets the desired state of the application: whether it should run, and for which epoch. [Child.Run] then
+// starts, restarts or stops the application to match. Want does not block.
+func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
+
+// The Lives method returns the [Life] value with which the running application was started. It returns the zero
+// value if the application is not running, or if [Child.Want] or [Child.Restart] has asked it to stop.
+func (c *Child) Lives() Life {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current != c.wanted || c.state.Applied != c.state.Restarts {
+		return Life{}
+	}
+	return c.current
+}
+
+// Halt stops the application and waits until all its processes have exited. If ctx is done first, it
+// returns an error that wraps ctx's cause.
+func (c *Child) Halt(ctx context.Context) error {
+	c.Want(Life{})
+	for {
+		up, change := c.isUp()
+		if !up {
+			return nil
+		}
+		select {
+		case <-change:
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the %s to exit: %w", c.config.Name, context.Cause(ctx))
+		}
+	}
+}
+
+func (c *Child) set(do func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	do()
+	c.change.Notify()
+}
+
+func (c *Child) isUp() (up bool, change <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.group != 0 || c.daemons.due(), c.change.Next()
+}
+
+// request is the desired state of the application: whether it should run, for which epoch, and how many
+// restarts have been requested so far. Any change to it stops the current process.
+type request struct {
+	life        Life
+	restarts    uint64
+	stopDaemons bool // see [Child.StopWithDaemons]
+}
+
+// next returns whether and how the application should run now. The returned channel is closed when the answer
+// may have changed.
+func (c *Child) next() (request, Program, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return request{c.wanted, c.state.Restarts, c.daemons.due()}, c.program, c.change.Next()
+}
+
+// Run starts and stops the application in response to calls to [Child.Want] and [Child.Restart]. It forwards
+// SIGHUP, SIGUSR1 and SIGUSR2 to the application.
+//
+// By default, Run returns an error if the application cannot be started, and an [*Ended] if it exits on its
+// own. The package comment lists the cases in which Run restarts the application instead.
+//
+// When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT. It
+// then returns nil, or an [*Ended] if the application exited with a failure status.
+func (c *Child) Run(ctx context.Context) error {
+	signals := make(chan os.Signal, 16)
+	if !c.config.NoForward {
+		signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT)
+		defer signal.Stop(signals)
+	}
+	var (
+		stopStatus int              // the application's last exit status, if it exited because it was told to stop
+		failed     request          // the desired state that was in effect when the application last failed
+		retry      <-chan time.Time // fires when the back-off after a failure is over; nil if there is no back-off
+	)
+	defer c.settleDaemons()
+	for ctx.Err() == nil {
+		req, program, change := c.next()
+		if req.stopDaemons {
+			c.settleDaemons()
+			continue
+		}
+		if req.life.Runs && (retry == nil || req != failed) {
+			retry, stopStatus = nil, 0
+			end := c.runLife(ctx, req, program, signals)
+			c.pruneOrigins()
+			switch {
+			case end.cause == stopped:
+				stopStatus = end.status
+			case end.cause == signaled:
+				c.config.Logger.Warn("the application exited after a forwarded signal; restarting it", "status", end.status)
+			case end.cause == recycled:
+				c.config.Logger.Info("the " + c.config.Name + " has finished; restarting it")
+				c.recycled = req
+				c.set(func() { c.state.Failures, c.state.Failure = 0, "" })
+			case c.config.Supervise || end.trial:
+				delay := c.recordFailure(req, end)
+				c.config.Logger.Warn("the "+c.config.Name+" failed; restarting it", "error", end.reason(c.config.Name), "delay", delay)
+				failed, retry = req, time.After(delay)
+			case end.err != nil:
+				return end.err
+			default:
+				c.config.Logger.Warn("the application exited; stopping this node", "status", end.status)
+				return &Ended{Status: end.status}
+			}
+			continue
+		}
+		select {
+		case <-change:
+		case <-retry:
+			retry = nil
+		case <-signals: // no application is running, so discard the signal
+		case <-ctx.Done():
+		}
+	}
+	if stopStatus != 0 {
+		return &Ended{Status: stopStatus}
+	}
+	return nil
+}
+
+// runLife starts the application once, and waits until it exits or must be stopped. Before returning, it
+// terminates the application's remaining processes.
+func (c *Child) runLife(ctx context.Context, req request, program Program, signals <-chan os.Signal) (end exit) {
+	var output *tail
+	if c.config.Supervise || req.restarts > 0 {
+		output = new(tail)
+	}
+	c.set(func() { c.state.output = output })
+	// Tell the caller whether a deploy is in progress. During a deploy, the caller restarts a failed
+	// application. Check only when this function returns, because a deploy can begin while the application is
+	// running.
+	defer func() {
+		state, _ := c.State()
+		end.trial = state.Trial
+	}()
+	p, err := start(program, output, c.config.Logger)
+	if err != nil {
+		return exit{err: err}
+	}
+	stable := time.NewTimer(stableAfter)
+	defer stable.Stop()
+	defer func() {
+		// Wait until the application's final output is copied, because it may explain the exit.
+		if end.cause == exited || end.cause == recycled || ctx.Err() != nil {
+			p.out.close()
+		}
+	}()
+	if !c.markRunning(req, p.pid) {
+		p.signal(syscall.SIGKILL) // The shell has not run the command yet.
+		_ = p.gate.Close()
+		<-p.ended
+		return exit{cause: stopped}
+	}
+	defer c.set(func() { c.group, c.current, c.state.PID, c.state.Since = 0, Life{}, 0, time.Now() })
+	c.config.Group(p.pid)
+	defer c.config.Group(0)
+	p.release()
+	c.config.Logger.Info(c.config.Name+" started", "pid", p.pid)
+	stopper := c.newStopper(proctree.Command{First: p.pid, Exited: p.ended, List: p.members})
+	began := time.Now()
+	stop, forwarded := syscall.SIGTERM, forwardedSignals{}
+	for {
+		next, _, change := c.next()
+		if next != req || ctx.Err() != nil {
+			break
+		}
+		select {
+		case <-p.ended:
+			end = exit{status: p.status}
+			if forwarded.explain(p.status, time.Now()) {
+				end.cause = signaled
+			} else if c.config.Recycles && p.finished(time.Since(began)) {
+				if end.statusHidden = hidesStatus(program.Command); !end.statusHidden {
+					end.cause = recycled
+				}
+			}
+			c.set(func() { c.state.PID = 0 })
+			if end.cause == exited && end.status != 0 {
+				stopper.Include(proctree.List().StartedBy(p.pid))
+			}
+			c.awaitExit(p, stopper)
+			return end
+		case s := <-signals:
+			// SIGINT shuts down the whole node, and the shutdown stops the application anyway. So do not
+			// forward the signal now. Just remember to use SIGINT instead of SIGTERM for that stop.
+			if s == syscall.SIGINT {
+				stop = syscall.SIGINT
+				continue
+			}
+			forwarded[s.(syscall.Signal)] = time.Now()
+			stopper.SignalGroup(s.(syscall.Signal))
+		case <-stable.C:
+			c.set(func() { c.state.Failures, c.state.Failure = 0, "" })
+		case <-change:
+		case <-ctx.Done():
+		}
+	}
+	select {
+	case s := <-signals: // check for a SIGINT that arrived together with the stop request
+		if s == syscall.SIGINT {
+			stop = syscall.SIGINT
+		}
+	default:
+	}
+	c.set(func() { c.state.PID = 0 })
+	if stop == syscall.SIGTERM {
+		stopper.Terminate()
+	} else {
+		stopper.SignalGroup(stop)
+	}
+	c.awaitExit(p, stopper)
+	end = exit{cause: stopped, status: p.status}
+	if p.status == 128+int(stop) {
+		// The application died from the stop signal that was just sent. That is a normal stop, not a failure.
+		end.status = 0
+	}
+	c.config.Logger.Info(c.config.Name+" stopped", "status", p.status)
+	return end
+}
+
+// markRunning records that the application is running as process pid. It records nothing and returns false if
+// the request has been withdrawn.
+//
+// Halt may have been called since the decision to start, and may already have reported the application as
+// stopped. The check and the update therefore share one lock.
+func (c *Child) markRunning(req request, pid int) (wanted bool) {
+	c.set(func() {
+		if wanted = c.wanted == req.life; !wanted {
+			return
+		}
+		c.group, c.current = pid, req.life
+		c.daemons.addOrigin(pid)
+		c.killed.Store(false)
+		c.killIsNear.Store(false)
+		c.state.Run++
+		c.state.Recycled = c.recycled == req
+		c.recycled = request{}
+		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = pid, time.Now(), req.restarts, false
+	})
+	return wanted
+}
+
+// process is the process group of one run of the application.
+type process struct {
+	pid    int      // process ID of the group's leader, which is also the group ID
+	gate   *os.File // writing a line to this pipe lets the command start
+	out    outputs
+	ended  chan struct{} // closed when the process group's leader has exited
+	status int           // exit status; valid once ended is closed
+}
+
+// start starts the application's shell in a new process group. The shell does not run the command until
+// [process.release] is called. If the output argument is not nil, it receives a copy of stdout and stderr.
+//
+// Pdeathsig kills the child when the OS thread that started it exits. A goroutine locked to its thread
+// therefore starts the child and waits for it, which keeps the thread alive until the child exits.
+func start(program Program, output *tail, log *slog.Logger) (*process, error) {
+	if program.Dir != "" { // os/exec would report a missing directory as a missing shell
+		if _, err := os.Stat(program.Dir); err != nil {
+			return nil, fmt.Errorf("start application: working directory: %w", err)
+		}
+	}
+	hold, gate, err := os.Pipe()
+	if err != nil {
+		return nil, fmt.Errorf("start application: %w", err)
+	}
+	out, err := openOutputs(os.Stdout, os.Stderr, output, log)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("start application: %w", err), hold.Close(), gate.Close())
+	}
+	cmd := shellFor(program)
+	cmd.ExtraFiles = []*os.File{hold}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, out.stdout, out.stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	p := &process{gate: gate, out: out, ended: make(chan struct{})}
+	started := make(chan error)
+	// This goroutine starts the process and ends when the process has exited. Callers wait for it on the
+	// p.ended channel.
+	go func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := cmd.Start()
+		if err == nil {
+			p.pid = cmd.Process.Pid
+			oomscore.Reset(p.pid)
+			proctree.Tag(p.pid)
+		}
+		started <- err
+		if err != nil {
+			return
+		}
+		defer close(p.ended)
+		_ = cmd.Wait() // the exit status is in ProcessState
+		p.status = statusOf(cmd.ProcessState)
+	}()
+	if err := errors.Join(<-started, hold.Close(), out.closeWriteEnds()); err != nil {
+		return nil, errors.Join(fmt.Errorf("start application: %w", err), gate.Close())
+	}
+	return p, nil
+}
+
+// release lets the application's command start. Until then, the process is just a shell that waits for a line
+// on a pipe. A write error is ignored: it means that the shell has died, which p.ended reports.
+func (p *process) release() {
+	_, _ = p.gate.WriteString("\n")
+	_ = p.gate.Close()
+}
+
+// statusOf returns the exit status as a shell would report it.
+func statusOf(state *os.ProcessState) int {
+	w, ok := state.Sys().(syscall.WaitStatus)
+	switch {
+	case !ok:
+		return 1
+	case w.Signaled():
+		return 128 + int(w.Signal())
+	}
+	return w.ExitStatus()
+}
+
+// signal sends s to the whole process group.
+func (p *process) signal(s syscall.Signal) {
+	_ = syscall.Kill(-p.pid, s) // the group may have exited
+}
+
+// members implements [proctree.Command].List.
+func (p *process) members(known proctree.Table) proctree.Table {
+	return proctree.List().Members(p.pid, known)
+}

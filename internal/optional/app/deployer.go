@@ -1,0 +1,182 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/internal/optional/app/rollout"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// RPC methods for "lsnode restart-app". Versions of lsnode without that command respond with
+// [rpc.CodeUnknownMethod].
+const (
+	methodLock    = "app.lock"
+	methodCheck   = "app.check"
+	methodRestart = "app.restart"
+	methodStatus  = "app.status"
+	methodOrigins = "app.origins"
+	methodWaiting = "app.waiting"
+	methodFailed  = "app.failedTask"
+)
+
+// Deployer connects rolling application restarts (package rollout) to the cluster. It sends the requests of a
+// restart that this node coordinates, and serves the requests of other coordinators.
+type Deployer struct {
+	app  *Supervisor
+	lock rollout.Lock // allows one rolling restart at a time in the cluster; used while this node is primary
+}
+
+var _ rollout.Cluster = (*Deployer)(nil)
+
+// NewDeployer returns the Deployer of the node that a belongs to.
+func NewDeployer(a *Supervisor) *Deployer { return &Deployer{app: a} }
+
+// The reply type is the response format of two RPCs that "lsnode restart-app" uses. One RPC takes the
+// cluster-wide restart lock, and the other checks that a node can restart its application.
+//
+// A node refuses by setting the Refusal field. Returning an RPC error instead would clutter the user's message
+// with RPC details.
+type reply struct {
+	HasApplication bool   `json:"hasApplication,omitempty"`
+	Refusal        string `json:"refusal,omitempty"`
+}
+
+func replyOf(has bool, err error) reply {
+	if err != nil {
+		return reply{Refusal: err.Error()}
+	}
+	return reply{HasApplication: has}
+}
+
+// Handle registers the RPC methods. Call it after [Proxies.Open] and before [Supervisor.Run].
+func (d *Deployer) Handle() {
+	d.handle(methodLock, func(body []byte) (any, error) {
+		var req rollout.LockRequest
+		if err := rpc.Decode(body, &req); err != nil {
+			return nil, err
+		}
+		return replyOf(false, d.lock.Apply(req, d.app.epoch())), nil
+	})
+	d.handle(methodCheck, func([]byte) (any, error) { return replyOf(d.app.CheckRestart()), nil })
+	d.handle(methodStatus, func([]byte) (any, error) { return d.app.candidate(), nil })
+	d.handle(methodOrigins, func([]byte) (any, error) { return d.app.origins.list(), nil })
+	d.handle(methodWaiting, func([]byte) (any, error) { return d.app.waiting(), nil })
+	d.handle(methodFailed, func([]byte) (any, error) { return d.app.failedTask(), nil })
+	d.handle(methodRestart, func(body []byte) (any, error) {
+		var req rollout.Restart
+		if err := rpc.Decode(body, &req); err != nil {
+			return nil, err
+		}
+		result := d.app.Restart(req, func() error {
+			if !req.OneHost && d.app.Cluster.State().Primary.Epoch > req.Epoch {
+				return rollout.ErrPrimaryChanged
+			}
+			return nil
+		})
+		d.app.warnOfOtherFiles(&result)
+		result.Stopping = d.app.running.Err() != nil
+		return result, nil
+	})
+}
+
+// handle registers an RPC method that only cluster members may call. The serve function gets no context, so it
+// continues if the caller disconnects.
+func (d *Deployer) handle(method string, serve func(body []byte) (any, error)) {
+	d.app.Cluster.Server.Handle(method, func(_ context.Context, from string, body []byte) (any, error) {
+		if _, member := d.app.Cluster.State().Nodes[from]; !member {
+			return nil, errors.New("the caller is not a member of this cluster")
+		}
+		return serve(body)
+	})
+}
+
+// Hosts implements [rollout.Cluster].
+func (d *Deployer) Hosts() (hosts []rollout.Host) {
+	for _, m := range d.app.Cluster.State().Members() {
+		hosts = append(hosts, rollout.Host{ID: m.ID, Name: m.Name, Witness: m.Witness, Ephemeral: m.Ephemeral,
+			Alive: d.alive(m.ID)})
+	}
+	return hosts
+}
+
+func (d *Deployer) alive(node string) bool {
+	return node == d.app.Cluster.Self() || d.app.Cluster.Alive(node)
+}
+
+// Primary implements [rollout.Cluster].
+func (d *Deployer) Primary() (id string, epoch uint64) {
+	return d.app.Roles.Primary(), d.app.Cluster.State().Primary.Epoch
+}
+
+// Lock implements [rollout.Cluster].
+func (d *Deployer) Lock(ctx context.Context, node string, req rollout.LockRequest) error {
+	_, err := d.ask(ctx, node, methodLock, req)
+	return err
+}
+
+// Check implements [rollout.Cluster].
+func (d *Deployer) Check(ctx context.Context, node string) (bool, error) {
+	ctx, cancel := d.whileAlive(ctx, node)
+	defer cancel()
+	return d.ask(ctx, node, methodCheck, struct{}{})
+}
+
+// The ask method sends one of two RPCs of "lsnode restart-app" to a node. methodLock operates the cluster-wide
+// restart lock, and methodCheck asks whether the node can restart its application. If the node refuses, its
+// reason is returned as an error.
+func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasApplication bool, err error) {
+	var r reply
+	switch err := d.app.Cluster.Call(ctx, node, method, req, &r); {
+	case rpc.Code(err) == rpc.CodeUnknownMethod:
+		return false, rollout.ErrUnsupported
+	case err != nil:
+		return false, err
+	case r.Refusal != "":
+		return false, errors.New(r.Refusal)
+	}
+	return r.HasApplication, nil
+}
+
+// whileAlive returns a context that is canceled if this node stops or the given node is reported dead, because a
+// connection to a dead host may stay open indefinitely.
+func (d *Deployer) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() { // This goroutine exits when ctx is done.
+		for backoff.Sleep(ctx, time.Second) {
+			if !d.alive(node) {
+				cancel(errors.New("the node no longer responds"))
+			} else if d.app.running.Err() != nil {
+				cancel(errors.New("the node that coordinates the restart is stopping"))
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// Restart implements [rollout.Cluster]. It gives up if this node stops or the target node is reported dead.
+func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart) (result rollout.Result, err error) {
+	ctx, cancel := d.whileAlive(ctx, node)
+	defer cancel()
+	if err = d.app.Cluster.Call(ctx, node, methodRestart, req, &result); err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return result, err
+}
+
+// Waiting implements [rollout.Cluster].
+func (d *Deployer) Waiting(ctx context.Context, node string) (why string) {
+	_ = d.app.Cluster.Call(ctx, node, methodWaiting, struct{}{}, &why) // older versions lack the method
+	return why
+}
+
+// Run implements [api.AppRestarter].
+func (d *Deployer) Run(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
+	if req.Node == d.app.Config.Name { // as in a deploy by "lsnode setup"
+		defer d.app.abandonment.watch(ctx)()
+	}
+	return rollout.Run(ctx, d, d.app.Config.Name, req, report)
+}

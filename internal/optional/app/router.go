@@ -1,0 +1,240 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/feature"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/core/ledger"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/optional/proxy"
+	"github.com/lsnode/lsnode/internal/sys/batch"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// router implements [proxy.Cluster] for this node.
+type router struct {
+	*Proxies
+	tracker *ledger.Tracker
+	fetches batch.Group[ledger.Mark]
+	support atomic.Pointer[checkedForm]
+	// slow holds the names of the databases whose last flush timed out.
+	slow sync.Map
+}
+
+var (
+	_ proxy.Cluster       = (*router)(nil)
+	_ proxy.ChangeTracker = (*router)(nil)
+)
+
+// NewTracker returns the tracker for the replicas that the proxied applications use. The node's databases must report
+// to it.
+func NewTracker(cfg *config.Config) *ledger.Tracker {
+	return ledger.NewTracker(1+rand.Uint64N(1<<62), func(name string) bool { return len(cfg.Proxies) > 0 && proxied(cfg, name) })
+}
+
+// Self implements [proxy.Cluster].
+func (r *router) Self() (id, name string) { return r.Cluster.Self(), r.Config.Name }
+
+// Alive implements [proxy.Cluster].
+func (r *router) Alive(node string) bool {
+	return r.Cluster.Alive(node) && !justLost(r.Cluster.State().Failovers, node, time.Now())
+}
+
+// gossipLag is how long gossip may take to notice that a host has failed.
+const gossipLag = 10 * time.Second
+
+// justLost reports whether the latest failover has just replaced a node because it had stopped responding. Requests
+// that were sent there must not wait for gossip to agree.
+func justLost(failovers []state.Failover, node string, now time.Time) bool {
+	if len(failovers) == 0 {
+		return false
+	}
+	f := &failovers[len(failovers)-1]
+	return f.Was == node && f.Cause == state.CauseLost && now.Sub(f.Promoted).Abs() < gossipLag
+}
+
+// Dial implements [proxy.Cluster].
+func (r *router) Dial(ctx context.Context, node string) (net.Conn, error) {
+	return r.Cluster.Dial(ctx, node, Protocol)
+}
+
+// View implements [proxy.Cluster].
+func (r *router) View() proxy.View {
+	v := proxy.View{Changed: r.Cluster.Changed()}
+	if r.Roles.Current() != cluster.RolePrimary {
+		v.Primary, v.Readable = r.Roles.Primary(), r.readable()
+		return v
+	}
+	// The check above showed that this node is the primary. Use its ID directly, since Roles.Primary would only
+	// check the role and the lease a second time.
+	v.Primary = r.Cluster.Self()
+	term := r.opened()
+	if term != nil && !term.Phase.Leaving() && !r.app.intent.stopping.Load() && r.app.CanWrite(uint64(term.Epoch)) &&
+		!r.mayEnd(term) {
+		v.Writable = uint64(term.Epoch)
+	}
+	v.Readable = term != nil || r.readable() // no other node has more than the primary
+	return v
+}
+
+// mayEnd reports whether the term is ending or may be about to end, as after a pause of this process. A write that
+// is held can still go to another primary, whereas the application would find its database read-only.
+func (r *router) mayEnd(term *role.Session) bool {
+	lease := r.Roles.Lease()
+	return term.Ctx.Err() != nil || lease != nil && lease.Overdue()
+}
+
+// opened returns this node's term as primary if it holds the lease and has opened its databases, and otherwise nil.
+func (r *router) opened() *role.Session {
+	if term := r.Roles.Session(); term != nil && term.Valid() && r.Roles.Opened() {
+		return term
+	}
+	return nil
+}
+
+// proxied reports whether the proxied applications use a database.
+func proxied(cfg *config.Config, name string) bool {
+	return len(cfg.ProxyDatabases) == 0 || slices.Contains(cfg.ProxyDatabases, name)
+}
+
+// names returns the registered databases that the proxied applications use.
+func (r *router) names() []string {
+	s := r.Cluster.State()
+	if len(r.Config.ProxyDatabases) == 0 {
+		return s.Databases
+	}
+	return slices.DeleteFunc(slices.Clone(r.Config.ProxyDatabases), func(name string) bool { return !s.IsRegistered(name) })
+}
+
+// fewDatabases is the largest number of databases that a bookmark lists by name. Three copies of such a bookmark
+// fit into the 4 KiB that nginx allows for a response's header.
+const fewDatabases = 8
+
+// few reports whether the operator has named the proxied databases individually, and they are few.
+func (r *router) few() bool {
+	if n := len(r.Config.ProxyDatabases); n > 0 {
+		return n <= fewDatabases
+	}
+	return r.Config.DBDir == "" && len(r.Cluster.State().Databases) <= fewDatabases
+}
+
+// bookmarkForm is the form of the bookmarks that a node issues. Every node accepts all forms.
+type bookmarkForm int
+
+const (
+	byName      bookmarkForm = iota // the position of each database
+	byNumber                        // one position for the whole cluster; see package ledger
+	onlyUnknown                     // none yet, because the version of a member is unknown
+)
+
+// checkedForm caches the form that the members' versions allow.
+type checkedForm struct {
+	form bookmarkForm
+	at   time.Time
+}
+
+// supportInterval is how long a checkedForm is valid.
+const supportInterval = 100 * time.Millisecond
+
+func (r *router) form() bookmarkForm {
+	if r.few() {
+		return byName
+	}
+	if last := r.support.Load(); last != nil && time.Since(last.at) < supportInterval {
+		return last.form
+	}
+	recordsOnly, cancel := context.WithCancel(context.Background())
+	cancel()
+	checked := &checkedForm{byNumber, time.Now()}
+	// An older member with --proxy-db would ignore the cluster's position, and serve stale data.
+	if err := r.Cluster.AllSupport(recordsOnly, feature.Reported); errors.Is(err, cluster.ErrInvalid) {
+		checked.form = byName
+	} else if err != nil {
+		checked.form = onlyUnknown
+	}
+	r.support.Store(checked)
+	return checked.form
+}
+
+// readable reports whether every proxied database has a local replica that readers can use.
+func (r *router) readable() bool {
+	if r.form() == byNumber {
+		if complete, known := r.tracker.Complete(time.Now()); known {
+			return complete
+		}
+	}
+	return !slices.ContainsFunc(r.names(), func(name string) bool {
+		d := r.Databases.Known(name)
+		return d == nil || !d.Progress.Readable()
+	})
+}
+
+// Reach implements [proxy.Cluster].
+func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
+	for name, pos := range marks.At {
+		var err error
+		if mark, ok := ledger.DecodeMark(name, pos); ok {
+			err = r.reachMark(ctx, mark)
+		} else if proxied(r.Config, name) {
+			err = r.WaitVisible(ctx, name, pos)
+		}
+		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrUnknownDatabase) {
+			// This replica cannot catch up with what the client has seen: the commit was lost or is too old to tell, or
+			// the database is unknown here. ErrLost sends the client's request to the primary instead.
+			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Seen implements [proxy.Cluster].
+func (r *router) Seen() proxy.Marks {
+	if r.Roles.Session() != nil { // readers on the primary can see a commit before lsnode learns of it
+		return proxy.Marks{Unknown: true}
+	}
+	return r.bookmark(r.tracker.Seen)
+}
+
+// bookmark returns the positions of the commits that local readers may have seen, as far as they are logged.
+func (r *router) bookmark(cluster func() ledger.Mark) proxy.Marks {
+	marks := proxy.Marks{At: map[string]walstream.Position{}}
+	switch r.form() {
+	case byNumber:
+		name, pos := cluster().Encode()
+		marks.At[name] = pos
+	case byName:
+		for _, name := range r.names() {
+			if d := r.Databases.Known(name); d != nil {
+				if pos := d.Progress.MaxVisible(); !pos.IsZero() {
+					marks.At[name] = pos
+				}
+			}
+		}
+	default:
+		marks.Unknown = true
+	}
+	return marks
+}
+
+// SoleDatabase implements [proxy.ChangeTracker].
+func (r *router) SoleDatabase() string {
+	if names := r.names(); len(names) == 1 {
+		return names[0]
+	}
+	return ""
+}

@@ -1,0 +1,88 @@
+package app
+
+// This file confirms the commits from before a request. A retry may find the row of its first attempt, change nothing
+// and report success, so its response depends on a commit that it did not make.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+)
+
+// earlierTimeout limits the wait for commits from before a request. It is longer than syncTimeout, because they may be
+// another tenant's large import, which should delay the request rather than fail it. They cannot be skipped: nothing
+// shows which databases a request has read. The wait ends sooner if the term ends or too few voters are reachable.
+const earlierTimeout = 20 * time.Second
+
+// captured returns a proxied database whose commits are being replicated, and otherwise nil. The earlier commits of any
+// other database never fail a request.
+func (r *router) captured(name string) *database.Database {
+	d := r.Databases.Known(name)
+	if d == nil || !d.Capture.Running() || !proxied(r.Config, name) || r.Cluster.State().IsUnregistered(name) {
+		return nil
+	}
+	return d
+}
+
+// skipsEarlier reports whether the window ignores a database's earlier commits, because that database was already stuck
+// at the start. That protects the writes to other databases, so it does not apply if there are none, or if no quorum could
+// store their commits either.
+func (w *syncWindow) skipsEarlier(name string) bool {
+	return w.term.Unconfirmed.Lag.Stuck(name, w.began) && w.SoleDatabase() != name && w.term.Barrier.QuorumReachable()
+}
+
+// lagsBehindEarlier reports whether a running capture has yet to log earlier commits that the window covers.
+func (w *syncWindow) lagsBehindEarlier(name string) bool {
+	d := w.captured(name)
+	return w.coversEarlier && d != nil && d.Capture.Behind() && !w.skipsEarlier(name) &&
+		w.Databases.ModifiedSince(name, w.since.Add(-database.RetryWindow))
+}
+
+// syncEarlier waits until the commits that were unconfirmed at the start of the window are on a quorum. Call it after
+// the window's own sync: by then, the requests that made those commits have usually confirmed them.
+func (w *syncWindow) syncEarlier(ctx context.Context) error {
+	w.earlier = slices.DeleteFunc(w.earlier, func(c database.Commit) bool {
+		d := w.captured(c.Database)
+		return d == nil || database.Covers(d.LastSync.Load(), c.Position) || w.skipsEarlier(c.Database)
+	})
+	if len(w.earlier) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, earlierTimeout)
+	defer cancel()
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentSyncs)
+	for _, c := range w.earlier {
+		group.Go(func() error {
+			for { // After an error, capture may be about to stop, as when a tenant is deleted.
+				err := w.confirm(ctx, c)
+				if err == nil || w.captured(c.Database) == nil || w.deleted(c.Database) || w.removed(c.Database) {
+					return nil
+				}
+				if !w.transient(c.Database, err) || !backoff.Sleep(ctx, adoptionPoll) {
+					return err
+				}
+			}
+		})
+	}
+	return group.Wait()
+}
+
+// confirm waits until a commit is on a quorum. If it is already durable on this node, that needs no further fsync here.
+func (w *syncWindow) confirm(ctx context.Context, c database.Commit) error {
+	barrier := w.term.Barrier
+	if w.Shared.FileMayOverrideLog() || barrier.DurablePosition(w.Cluster.Self(), c.Database).Compare(c.Position) < 0 {
+		return w.Sync(ctx, c.Database)
+	}
+	if _, err := barrier.Wait(ctx, w.term.Ctx, c.Database, c.Position); err != nil {
+		return fmt.Errorf("wait for a majority to store an earlier commit of %s: %w", c.Database, err)
+	}
+	w.term.Unconfirmed.Confirm(c.Database, c.Position)
+	return nil
+}

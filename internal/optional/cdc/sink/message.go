@@ -1,0 +1,119 @@
+package sink
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
+	"github.com/lsnode/lsnode/internal/optional/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// message is an event from the change log, prepared for delivery to a webhook or to NATS.
+type message struct {
+	database string
+	key      string          // ID by which the receiver detects duplicates; see keyGenerator.next
+	read     time.Time       // when the event was read from the change log
+	ID       string          `json:"id"` // event ID in the change log
+	Event    string          `json:"event"`
+	Data     json.RawMessage `json:"data"`
+}
+
+// publisher sends messages to one receiver. It must be safe for concurrent use, because each database's changes
+// are sent from a separate goroutine.
+type publisher interface {
+	// publish returns nil once the receiver has acknowledged all messages, which belong to one database. After
+	// an error the receiver may have some of them.
+	publish(ctx context.Context, messages []message) error
+}
+
+// errGone means that a webhook responded 410 Gone and wants no more requests.
+var errGone = errors.New("the sink responded with 410 Gone, so delivery has stopped; remove it from --changes-to, " +
+	"or reload lsnode on the primary to retry")
+
+// retryAfterError is a failure with a retry delay requested by the receiver.
+type retryAfterError struct {
+	error
+	after time.Duration
+}
+
+// keyGenerator assigns deduplication keys to events.
+type keyGenerator struct {
+	receiver, database string
+
+	last string // ID of the previous event
+	// Consecutive row events can share an ID. The repeated field counts the repeats, and restarts at 0 with
+	// each new ID. [keyGenerator.next] appends the count to an event's deduplication key, so that a receiver
+	// does not drop those rows as duplicates.
+	repeated int
+}
+
+// next returns the key by which a receiver recognizes e as a duplicate if it arrives twice. If a table is
+// deliberately copied to the receiver again, its rows get new keys.
+//
+// The key contains no dots, because webhook signatures use dots as separators.
+func (n *keyGenerator) next(e changelog.Event, at offset) string {
+	if e.ID != n.last {
+		n.last, n.repeated = e.ID, 0
+	} else if e.Type == changelog.Change {
+		n.repeated++
+	}
+	key := n.database
+	if at.tag != "" && (at.tagEpoch == 0 || uint64(Position(e.ID).Epoch) >= at.tagEpoch) {
+		key = n.receiver + ":" + at.tag + "/" + key
+	}
+	if at.begins > 0 {
+		key += "+" + strconv.Itoa(at.begins)
+	}
+	key += "/" + e.ID
+	if e.Type != changelog.Change {
+		key += "/" + e.Type
+	} else if n.repeated > 0 {
+		key += "/" + strconv.Itoa(n.repeated)
+	}
+	return strings.ReplaceAll(key, ".", "~")
+}
+
+// Position returns the position of the transaction that an event ID belongs to, or zero if id has none.
+func Position(id string) walstream.Position {
+	parts := strings.SplitN(id, "-", 3)
+	at, err := walstream.ParseBookmark(strings.Join(parts[:min(2, len(parts))], "-"))
+	if err != nil {
+		return walstream.Position{}
+	}
+	return at
+}
+
+// eventMeta holds the fields of an event's data that publishers need.
+type eventMeta struct {
+	// Time is the commit time in Unix milliseconds. It is zero for the event types "begin" and "complete".
+	Time   int64 `json:"ts_ms"`
+	Source struct {
+		Table *string `json:"table"`
+		Time  int64   `json:"ts_ms"`
+	} `json:"source"`
+}
+
+func (m *message) meta() (a eventMeta) {
+	_ = json.Unmarshal(m.Data, &a) // missing fields stay zero
+	return a
+}
+
+// The fit method shrinks an oversized row event to the given number of bytes by replacing long column values
+// with a placeholder. It returns an error if that is not enough.
+func (m *message) fit(limit int) error {
+	if len(m.Data) > limit {
+		m.Data = debezium.Shorten(m.Data, limit)
+	}
+	if len(m.Data) > limit {
+		return fmt.Errorf("a change has %d bytes without its long values, but the limit is %d; "+
+			"add exclude-table=NAME to the sink's options",
+			len(m.Data), limit)
+	}
+	return nil
+}

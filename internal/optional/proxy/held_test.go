@@ -1,0 +1,97 @@
+package proxy
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/optional/lifecycle"
+)
+
+// countedViews counts attempts, each of which starts with a view.
+type countedViews struct {
+	*fakeNode
+	views atomic.Int64
+}
+
+func (c *countedViews) View() View {
+	c.views.Add(1)
+	return c.fakeNode.View()
+}
+
+func TestManyHeldRequestsWaitForNotification(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const requests, hold = 200, 10 * time.Second
+		w := &fakeCluster{t: t, changed: make(chan struct{})}
+		c := &countedViews{fakeNode: &fakeNode{w: w, name: "n1"}}
+		p := New(Config{Cluster: c, Supervisor: c.supervisor(), Rules: Rules{Hold: hold}, Logger: slog.New(slog.DiscardHandler)})
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for range requests {
+			clients.Go(func() {
+				response, began := httptest.NewRecorder(), time.Now()
+				p.ServeHTTP(response, httptest.NewRequest("POST", "/", nil))
+				if held := time.Since(began); response.Code != http.StatusServiceUnavailable || held != hold {
+					t.Errorf("status %d after %v", response.Code, held)
+				}
+			})
+		}
+		time.Sleep(hold / 2)
+		if n := c.views.Load(); n > 20*requests {
+			t.Errorf("%d attempts while nothing changed", n)
+		}
+		for name, notify := range map[string]func(){"an election": func() { w.elect("") }, "a delivery": p.delivered.Notify} {
+			synctest.Wait()
+			c.views.Store(0)
+			notify()
+			time.Sleep(2 * maxRetryInterval)
+			if n := c.views.Load(); n < requests {
+				t.Errorf("only %d attempts after %s", n, name)
+			}
+		}
+	})
+}
+
+// A follower holds a write for longer while the primary reports that it is restarting its application.
+func TestRestartExtendsTheHold(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		hold, failsAfter, want time.Duration
+	}{
+		"long restart":        {failsAfter: time.Minute, want: 30 * s},
+		"explicit hold":       {hold: 10 * s, failsAfter: time.Minute, want: 10 * s},
+		"failing application": {failsAfter: 15 * s, want: 15*s + restartRecheck},
+		"early failure":       {failsAfter: s, want: 10 * s},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, logger := &fakeCluster{t: t, primary: "n1", epoch: 1}, slog.New(slog.DiscardHandler)
+			primary := &fakeNode{w: w, name: "n1", phase: lifecycle.Starting}
+			primary.peers = NewPeers([]*Proxy{New(Config{Cluster: primary, Supervisor: primary.supervisor(), Logger: logger})}, logger)
+			w.nodes = []*fakeNode{primary}
+			ctx, stop := context.WithCancel(t.Context())
+			var server sync.WaitGroup
+			server.Go(func() { _ = primary.peers.Run(ctx) })
+			defer server.Wait()
+			defer stop()
+			follower := &fakeNode{w: w, name: "n2"}
+			p := New(Config{Cluster: follower, Supervisor: follower.supervisor(), Rules: Rules{Hold: c.hold}, Logger: logger})
+			defer p.CloseIdle()
+			defer time.AfterFunc(c.failsAfter, func() { primary.enter(lifecycle.Retrying) }).Stop()
+			response, began := httptest.NewRecorder(), time.Now()
+			p.ServeHTTP(response, httptest.NewRequest("POST", "/", strings.NewReader("body")))
+			if held := time.Since(began); response.Code != http.StatusServiceUnavailable || (held-c.want).Abs() > maxRetryInterval {
+				t.Errorf("%s: status %d after %v, want 503 after %v", name, response.Code, held, c.want)
+			}
+			if p.held.Load() != 0 {
+				t.Errorf("%s: the request still counts", name)
+			}
+		})
+	}
+}
