@@ -44,7 +44,7 @@ func TestAbsentCandidateWaitsForTheLastPrimary(t *testing.T) {
 			c.presence.Granted(1, true)
 			c.presence.Granted(2, tt.present)
 			d := &candidate{c: c, chosen: tt.chosen, voters: []string{c.Self(), "last", tt.third},
-				previous: state.Primary{Node: "last", Epoch: 2}, timeline: state.Line{Terms: []state.Term{{Epoch: 2, Node: "last"}}}}
+				previous: state.Primary{Node: "last", Epoch: 2}, timeline: state.Timeline{Terms: []state.Term{{Epoch: 2, Node: "last"}}}}
 			d.sustained.Store(tt.sustained)
 			results, reachable := make(chan positionResult, 1), make(chan bool)
 			results <- positionResult{answer: promote.Answer{Node: "last"}, err: ErrUnreachable}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
@@ -22,7 +22,7 @@ func respond(c *cluster.Cluster, method string, response any, err error) {
 // every announcement that the sender was removed.
 func (w *testCluster) olderPeer(clusterID string) (c *cluster.Cluster, address string) {
 	c, address = w.openFounder("older", 2)
-	respond(c, founding.MethodMeet, founding.MeetAnswer{Cluster: clusterID}, nil)
+	respond(c, bootstrapvote.MethodMeet, bootstrapvote.MeetAnswer{Cluster: clusterID}, nil)
 	respond(c, "cluster.announce", nil, member.ErrRemoved)
 	return c, address
 }
@@ -43,12 +43,12 @@ func TestOnlyItsOwnClusterRemovesANode(t *testing.T) {
 		if err := n.c.Removal(); err != nil {
 			t.Fatalf("another cluster has stopped the node: %v", err)
 		}
-		respond(peer, founding.MethodMeet, nil, errInjected)
+		respond(peer, bootstrapvote.MethodMeet, nil, errInjected)
 		time.Sleep(10 * time.Second)
 		if err := n.c.Removal(); err != nil {
 			t.Fatalf("an unknown cluster has stopped the node: %v", err)
 		}
-		respond(peer, founding.MethodMeet, founding.MeetAnswer{Cluster: own}, nil)
+		respond(peer, bootstrapvote.MethodMeet, bootstrapvote.MeetAnswer{Cluster: own}, nil)
 		n.awaitRemoved()
 	})
 }

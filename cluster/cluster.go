@@ -11,16 +11,16 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/internal/adaptive"
 	"github.com/lsnode/lsnode/cluster/internal/joining"
-	"github.com/lsnode/lsnode/cluster/internal/presence"
 	"github.com/lsnode/lsnode/cluster/internal/reconfig"
 	"github.com/lsnode/lsnode/cluster/internal/rotation"
 	"github.com/lsnode/lsnode/cluster/internal/succession"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
@@ -38,7 +38,7 @@ type Cluster struct {
 
 	rejoinPeers []string // addresses to rejoin through if "lsnode recover" excluded this node; otherwise nil
 	contacts    *succession.Contacts
-	presence    presence.Record
+	presence    promote.Presence
 	// handOvers holds, by node ID, this node's last attempt to make that node primary by transferring Raft
 	// leadership. Only Run's goroutine uses it.
 	handOvers map[string]handOver
@@ -52,9 +52,9 @@ type Cluster struct {
 	// Open sets these fields after reading the data directory. They do not change afterwards.
 	*member.Member                // connections, Raft and the replicated state
 	Keys           *rotation.Keys // the cluster's shared secret tokens and their rotation
-	founding       *founding.Founding
+	founding       *bootstrapvote.Vote
 	joining        *joining.Joining
-	voter          *promise.Voter
+	voter          *leasing.Voter
 	archive        *reconfig.ArchiveVoter
 	succession     *succession.Succession
 	adaptive       *adaptive.Controller
@@ -115,7 +115,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 		DataDir: config.DataDir, Token: config.Token, Rekeyed: config.Rekeyed, CloseIdle: config.CloseIdle,
 		Restartable: config.Restartable, PreferToken: config.Ephemeral, Logger: config.Logger,
 	})
-	c.founding = founding.New(c.Member, founding.Config{DataDir: config.DataDir, Resolver: config.Resolver,
+	c.founding = bootstrapvote.New(c.Member, bootstrapvote.Config{DataDir: config.DataDir, Resolver: config.Resolver,
 		Timing: config.Timing, Logger: config.Logger})
 	if err := c.resolveWitness(); err != nil {
 		return nil, fmt.Errorf("open cluster: %w", err)

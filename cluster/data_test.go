@@ -225,7 +225,7 @@ func (m *memData) handleLog(_ context.Context, _ string, body []byte) (any, erro
 
 // fetch replaces the local log of db with another node's log, minus any commits that a failover has discarded.
 // It fails if this node has already taken part in an election for a later epoch.
-func (m *memData) fetch(ctx context.Context, from, db string, epoch uint64, line state.Line) error {
+func (m *memData) fetch(ctx context.Context, from, db string, epoch uint64, line state.Timeline) error {
 	var log []state.Position
 	if err := m.c.Call(ctx, from, "test.log", db, &log); err != nil {
 		return err
@@ -254,7 +254,7 @@ func lookup(log []state.Position) state.Lookup {
 	}
 }
 
-func (m *memData) Positions(_ context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
+func (m *memData) Positions(_ context.Context, epoch uint64, line state.Timeline) (map[string]state.Position, error) {
 	if m.slowSync.Load() {
 		time.Sleep(time.Second)
 	}
@@ -272,7 +272,7 @@ func (m *memData) Positions(_ context.Context, epoch uint64, line state.Line) (m
 	return out, nil
 }
 
-func (m *memData) Advance(ctx context.Context, epoch uint64, line state.Line, targets map[string]promote.Target) (map[string]state.Position, error) {
+func (m *memData) Advance(ctx context.Context, epoch uint64, line state.Timeline, targets map[string]promote.Target) (map[string]state.Position, error) {
 	m.mu.Lock()
 	err := m.advanceErr
 	m.advanced++

@@ -12,11 +12,11 @@
 // This package holds the roles and the operations that callers request. Its subpackages do the rest:
 //   - Package member connects the nodes and holds the replicated state. RPC, gossip and Raft share one port
 //     with mutual TLS.
-//   - Package founding chooses the node that bootstraps a cluster.
+//   - Package bootstrapvote chooses the node that bootstraps a cluster.
 //   - Package joining adds members.
 //   - Package majority counts quorums.
 //   - Package lease defines the timing rules of the primary's lease.
-//   - Package promise grants and renews leases according to those rules.
+//   - Package leasing grants and renews leases according to those rules.
 //   - Package adaptive adjusts the length of the lease.
 //   - Package succession starts an election when the primary is unresponsive.
 //   - Package promote chooses the positions from which a new primary continues.
@@ -34,7 +34,7 @@
 //     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
 //     has all the acknowledged commits (package reconfig).
 //   - A candidate also waits for the last primary's positions, unless it was present in that primary's term
-//     (package presence). The wait normally lasts at most a few seconds. If the responding voters need a
+//     (package promote). The wait normally lasts at most a few seconds. If the responding voters need a
 //     witness to form a quorum, that primary may have the only copy of some commits. The wait then lasts until
 //     the primary returns or an operator removes it (lastprimary.go).
 //   - Nodes do not try to replace a primary that can still renew its lease. The exceptions are a switchover and
@@ -50,7 +50,7 @@
 //   - A node tells the voters that an epoch's writes have ended only when that is certain. For a primary, this
 //     means that [Data.RunPrimary] has returned without an error. For a candidate, it means that a quorum
 //     reported its positions, but the candidate stopped without becoming primary. If a node dies or hangs, its
-//     guard process can send the notice instead ([Spokesman]).
+//     guard process can send the notice instead ([Client]).
 //
 // An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask each
 // other whether a quorum has received no renewal (package succession). Raft's slower randomized timeouts are

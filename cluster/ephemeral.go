@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // An ephemeral replica is a read replica whose membership ends without an operator:
@@ -113,7 +113,7 @@ func (t *primary) tendEphemeral(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-aligned.After(min(tendInterval, c.config.expiry)):
+		case <-coalesce.After(min(tendInterval, c.config.expiry)):
 		case <-ctx.Done():
 			return
 		}

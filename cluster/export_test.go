@@ -25,7 +25,7 @@ func SetExpiry(c *Config, expiry time.Duration) { c.expiry = expiry }
 
 // PresentIn reports whether this node counts as present in another node's term.
 func (c *Cluster) PresentIn(epoch uint64) bool {
-	return c.presence.Present(state.Line{Terms: []state.Term{{Epoch: epoch}}}, 0)
+	return c.presence.Present(state.Timeline{Terms: []state.Term{{Epoch: epoch}}}, 0)
 }
 
 // RequestLease asks a node for one lease.

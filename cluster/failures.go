@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
-	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
@@ -131,7 +131,7 @@ func (d *candidate) abort(ctx context.Context, err error) error {
 		return c.ignoreIfCanceled(ctx, err)
 	}
 	c.noteFailure(failedCandidacy{Epoch: d.epoch, Node: c.Name(), Error: fmt.Sprintf("%.1000s", err)})
-	if errors.Is(err, promote.ErrNoMajority) || errors.Is(err, promise.ErrPromised) {
+	if errors.Is(err, promote.ErrNoMajority) || errors.Is(err, leasing.ErrPromised) {
 		return err
 	}
 	c.setbacks = d.ifFailed

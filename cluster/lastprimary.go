@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
@@ -85,7 +85,7 @@ func (d *candidate) probeLastPrimary(ctx context.Context) bool {
 //     until [member.StartTogether] after this node started. Any two quorums overlap, so one of those nodes was in
 //     contact with the primary when its writes stopped.
 //   - Likewise, but the quorum needs a witness, which stores no databases: no timeout, because any number of
-//     commits could be missing. The exception is a term that the witness knows to have been brief; see package presence.
+//     commits could be missing. The exception is a term that the witness knows to have been brief; see package promote.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer, reachable <-chan bool) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c
@@ -128,7 +128,7 @@ func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positio
 		c.setAwaited(&lastPrimaryWait{node: last, indefinite: alone, cancel: forgo})
 		select {
 		case r := <-results:
-			if errors.Is(r.err, promise.ErrPromised) {
+			if errors.Is(r.err, leasing.ErrPromised) {
 				return nil, r.err
 			}
 			if r.err == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/internal/joining"
 	"github.com/lsnode/lsnode/cluster/internal/reconfig"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
@@ -38,7 +38,7 @@ type primary struct {
 	data     Data
 	epoch    uint64
 	raftTerm uint64
-	keeper   *promise.Keeper
+	keeper   *leasing.Keeper
 	timing   *adaptive.Term
 	// The stopped field estimates when writes stopped on the previous primary. It is zero if unknown.
 	stopped  time.Time
@@ -94,7 +94,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 		end(context.Cause(ctx))
 	})
 	wg.Go(func() {
-		if err := t.keeper.AwaitLost(ctx); errors.Is(err, promise.ErrLeaseLost) {
+		if err := t.keeper.AwaitLost(ctx); errors.Is(err, leasing.ErrLeaseLost) {
 			finish(err)
 		}
 	})

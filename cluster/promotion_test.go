@@ -12,8 +12,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/internal/succession"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/network"
@@ -26,14 +26,14 @@ var errInjected = errors.New("injected failure")
 // unreadableData cannot report its positions.
 type unreadableData struct{ *memData }
 
-func (unreadableData) Positions(context.Context, uint64, state.Line) (map[string]state.Position, error) {
+func (unreadableData) Positions(context.Context, uint64, state.Timeline) (map[string]state.Position, error) {
 	return nil, errInjected
 }
 
 // shortData stops one commit before each target, and reports success.
 type shortData struct{ *memData }
 
-func (shortData) Advance(_ context.Context, _ uint64, _ state.Line, targets map[string]promote.Target) (map[string]state.Position, error) {
+func (shortData) Advance(_ context.Context, _ uint64, _ state.Timeline, targets map[string]promote.Target) (map[string]state.Position, error) {
 	start := map[string]state.Position{}
 	for db, target := range targets {
 		start[db] = state.Position{Epoch: target.Position.Epoch, TXID: target.Position.TXID - 1}
@@ -128,7 +128,7 @@ func TestEpochsRiseAboveANewMembersPromise(t *testing.T) {
 		if err := os.MkdirAll(joiner.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		voter, err := promise.OpenVoter(joiner.dir, cluster.TimingLAN().Timing)
+		voter, err := leasing.OpenVoter(joiner.dir, cluster.TimingLAN().Timing)
 		if err == nil {
 			err = voter.Ask(t.Context(), 200, 0, true)
 		}

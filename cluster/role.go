@@ -9,8 +9,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/internal/reconfig"
 	"github.com/lsnode/lsnode/cluster/internal/succession"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
@@ -282,7 +282,7 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 // promote makes this node the primary. It brings each database to the position given in the targets argument,
 // commits the promotion through Raft, and waits for the lease. It returns the positions at which the databases
 // start the new term.
-func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
+func (c *Cluster) promote(ctx context.Context, d *candidate, k *leasing.Keeper,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	start, err := d.data.Advance(ctx, d.epoch, d.timeline, targets)
 	if err != nil {

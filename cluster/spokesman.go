@@ -20,14 +20,14 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
-// Spokesman is the RPC client of the guard, a helper process that stops a node's writes if lsnode dies or
-// hangs. The guard uses the client to tell the voters that writes have stopped. A Spokesman does not listen on
+// Client is the RPC client of the guard, a helper process that stops a node's writes if lsnode dies or
+// hangs. The guard uses the client to tell the voters that writes have stopped. A Client does not listen on
 // a port.
-type Spokesman = succession.Spokesman
+type Client = succession.Client
 
 // NewSpokesman returns an RPC client for telling the voters that the given node has stopped writing. The node's
 // guard process uses the client if lsnode dies or hangs. Pass the cluster token from that node's data
 // directory.
-func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
-	return succession.NewSpokesman(token, node)
+func NewSpokesman(token secure.Token, node string) (*Client, error) {
+	return succession.NewClient(token, node)
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 )
@@ -16,7 +16,7 @@ type emptyData struct{ Data }
 
 func (emptyData) NoPromote() bool { return false }
 
-func (emptyData) Positions(context.Context, uint64, state.Line) (map[string]state.Position, error) {
+func (emptyData) Positions(context.Context, uint64, state.Timeline) (map[string]state.Position, error) {
 	return nil, nil
 }
 
@@ -31,7 +31,7 @@ func TestVoteAndLeaseExcludeEachOther(t *testing.T) {
 		vote := func(epoch uint64, within time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			defer cancel()
-			_, err := c.answerPosition(ctx, positionRequest{Epoch: epoch, Line: state.Line{Terms: []state.Term{{Epoch: 1}}}}, false)
+			_, err := c.answerPosition(ctx, positionRequest{Epoch: epoch, Line: state.Timeline{Terms: []state.Term{{Epoch: 1}}}}, false)
 			return err
 		}
 		c.setData(emptyData{})
@@ -52,7 +52,7 @@ func TestVoteAndLeaseExcludeEachOther(t *testing.T) {
 		_, remote := c.grant(renewRequest{Epoch: 1, Lease: length})
 		_, own := c.renew(1)(t.Context(), c.Self(), length)
 		for name, err := range map[string]error{"another node's lease": remote, "its own lease": own, "a vote": vote(2, time.Minute)} {
-			if !errors.Is(err, promise.ErrPromised) {
+			if !errors.Is(err, leasing.ErrPromised) {
 				t.Errorf("%s in an earlier epoch: %v", name, err)
 			}
 		}

@@ -6,8 +6,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/core/database/disk"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // watchDisks waits until this node cannot write to one of its disks and another node can take over. It then
@@ -17,7 +17,7 @@ func (n *Node) watchDisks(ctx context.Context, r *role.Session, term cluster.Pri
 	if term.Abandon == nil || term.Successor == nil {
 		return nil
 	}
-	for interval := guardPollInterval; backoff.Until(ctx, aligned.After(interval)); {
+	for interval := guardPollInterval; backoff.Until(ctx, coalesce.After(interval)); {
 		interval = disk.ProbeInterval
 		if n.cluster.SoleVoter() {
 			continue

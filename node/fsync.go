@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 // syncChangedFiles limits the commits that a power failure of the primary can undo on its followers. A node without
 // followers leaves the fsyncs to its archiver and to SQLite. It runs until ctx is done.
 func (n *Node) syncChangedFiles(ctx context.Context) {
-	for backoff.Until(ctx, aligned.After(fsyncInterval)) {
+	for backoff.Until(ctx, coalesce.After(fsyncInterval)) {
 		if n.roles.Session() == nil || len(n.cluster.State().Nodes) < 2 || !n.shared.FileMayOverrideLog() {
 			continue
 		}

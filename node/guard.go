@@ -8,9 +8,9 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/database/guard"
 	"github.com/lsnode/lsnode/internal/core/events"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/background"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -80,7 +80,7 @@ func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 		if n.cluster.SoleVoter() { // Its lease does not expire.
 			interval = time.Second
 		}
-		if !backoff.Until(ctx, aligned.After(interval)) {
+		if !backoff.Until(ctx, coalesce.After(interval)) {
 			return nil
 		}
 	}

@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 	"github.com/lsnode/lsnode/node/internal/handover"
 )
 
@@ -25,8 +25,8 @@ func (n *Node) handoverNeeds() handover.Node {
 }
 
 // gateFacts returns the facts that decide whether an automatic handover may run.
-func (n *Node) gateFacts() gate.Facts {
-	f := gate.Facts{State: n.cluster.State(), SoleVoter: n.cluster.SoleVoter(), Stopping: n.handover.Stopping()}
+func (n *Node) gateFacts() autohandover.Facts {
+	f := autohandover.Facts{State: n.cluster.State(), SoleVoter: n.cluster.SoleVoter(), Stopping: n.handover.Stopping()}
 	if term := n.roles.Session(); term != nil && term.Ctx.Err() == nil {
 		f.Epoch = uint64(term.Epoch)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/status"
 )
@@ -126,7 +126,7 @@ func (n *Node) reportQuarantined(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-n.shared.Quarantined:
-		case <-aligned.After(housekeepingInterval):
+		case <-coalesce.After(housekeepingInterval):
 		}
 	}
 }

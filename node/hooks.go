@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/internal/optional/app/hook"
 	"github.com/lsnode/lsnode/internal/sys/background"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // openHooks creates the runner for the configured hooks.
@@ -63,7 +63,7 @@ func (n *Node) hookFailed(e hook.Event, err error) {
 	}
 	n.app.ReportFailedHook(e.Epoch, err)
 	if n.cfg.Hooks.Failure == HookStepDown {
-		nudge.Send(n.promoteFailed)
+		notify.Signal(n.promoteFailed)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 )
 
 const (
@@ -54,12 +54,12 @@ func (n *Node) awaitHookGate(ctx context.Context) bool {
 	epoch := n.gateFacts().Epoch
 	pauseOrTermEnded := func(s *state.State) bool { return s.Paused == nil || s.Primary.Epoch != epoch }
 	for n.app.Faults().Hook != nil {
-		switch err := gate.FailedHook.Check(n.gateFacts(), epoch); {
+		switch err := autohandover.FailedHook.Check(n.gateFacts(), epoch); {
 		case err == nil:
 			return true
-		case errors.Is(err, gate.ErrDeposed):
+		case errors.Is(err, autohandover.ErrDeposed):
 			return false
-		case !errors.Is(err, gate.ErrPaused):
+		case !errors.Is(err, autohandover.ErrPaused):
 			n.log.Error("the promote hook failed, but this node stays primary", "reason", err)
 			return false
 		}

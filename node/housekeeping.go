@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/retained"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
@@ -27,7 +27,7 @@ const (
 func (n *Node) housekeeping(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
-	for round := 0; backoff.Until(ctx, aligned.After(housekeepingInterval)); round++ {
+	for round := 0; backoff.Until(ctx, coalesce.After(housekeepingInterval)); round++ {
 		if now := n.shared.TXLog.Moves(); now != moves {
 			moves, movedAt = now, time.Now()
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/archiving"
-	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
@@ -69,8 +69,8 @@ func (n *Node) handOverForArchive(ctx context.Context) error {
 var errArchiveSettings = errors.New("the cluster's archive settings have changed")
 
 func (n *Node) endTermForArchive(ctx context.Context, term *role.Session) error {
-	switch err := gate.ArchiveSettings.Check(n.gateFacts(), uint64(term.Epoch)); {
-	case errors.Is(err, gate.ErrDeposed), errors.Is(err, gate.ErrStopping): // the term ends anyway
+	switch err := autohandover.ArchiveSettings.Check(n.gateFacts(), uint64(term.Epoch)); {
+	case errors.Is(err, autohandover.ErrDeposed), errors.Is(err, autohandover.ErrStopping): // the term ends anyway
 		return nil
 	case err != nil:
 		return err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/lease"
-	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
@@ -27,7 +27,7 @@ func TestPrimaryWithoutLeaseDeniesNoCommit(t *testing.T) {
 		if latest, err := roles.HandleLatest(t.Context(), "", "app"); err != nil || !latest.Registered {
 			t.Fatalf("with a lease: %+v, %v", latest, err)
 		}
-		expired := promise.NewKeeper(1, h[0].id, lease.LevelLAN.Timing(), slog.New(slog.DiscardHandler), nil).Lease()
+		expired := leasing.NewKeeper(1, h[0].id, lease.LevelLAN.Timing(), slog.New(slog.DiscardHandler), nil).Lease()
 		endTerm := roles.SetLease(&expired)
 		if latest, err := roles.HandleLatest(t.Context(), "", "app"); !errors.Is(err, api.ErrNotPrimary) {
 			t.Errorf("without a lease: %+v, %v", latest, err)

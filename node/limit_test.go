@@ -48,7 +48,7 @@ func TestMessagesFitAtTheMaximumOfDatabases(t *testing.T) {
 		t.Error("deleted databases displace a live one from the ledger's update")
 	}
 	for name, message := range map[string]any{
-		"election":  state.Line{Terms: slices.Repeat([]state.Term{{Start: positions}}, state.MaxStarts/catalog.MaxDatabases+1)},
+		"election":  state.Timeline{Terms: slices.Repeat([]state.Term{{Start: positions}}, state.MaxStarts/catalog.MaxDatabases+1)},
 		"status":    overview,
 		"heartbeat": quorum.Heartbeat{Positions: positions, Synced: synced},
 		"inventory": quorum.Inventory{Databases: last, Files: s.Databases, Lacks: s.Databases, Used: s.Databases},

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -23,7 +23,7 @@ const (
 // out the few replicas that need attention without querying them all. It also polls for locked-out applications.
 func (n *Node) announceProblems(ctx context.Context) error {
 	var stalls health.StallDetector
-	for backoff.Until(ctx, aligned.After(problemInterval)) {
+	for backoff.Until(ctx, coalesce.After(problemInterval)) {
 		n.shared.StaleIndexes.Poll(func(name string) bool { return n.databases.Known(name) != nil })
 		if n.cfg.Nonvoter {
 			n.cluster.AnnounceProblem(string(n.replicaProblem()))

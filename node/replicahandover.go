@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/internal/core/gate"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -28,7 +28,7 @@ var errNoSuccessor = errors.New("no other host can become primary yet")
 func (n *Node) handOverAsReadReplica(ctx context.Context) {
 	rest := backoff.Backoff{Min: replicaHandoverPoll, Max: replicaHandoverRest}
 	var logged string
-	for backoff.Until(ctx, aligned.After(replicaHandoverPoll)) {
+	for backoff.Until(ctx, coalesce.After(replicaHandoverPoll)) {
 		epoch := n.gateFacts().Epoch
 		if epoch == 0 {
 			continue
@@ -54,7 +54,7 @@ func (n *Node) switchToPromotable(ctx context.Context, epoch uint64) (attempted 
 		if !mayVote || !n.cluster.Alive(host.ID) {
 			continue
 		}
-		if err := gate.ReadReplica.Check(n.gateFacts(), epoch); err != nil {
+		if err := autohandover.ReadReplica.Check(n.gateFacts(), epoch); err != nil {
 			return attempted, err
 		}
 		if err = n.cluster.Switchover(ctx, host.ID); err == nil {

@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // watchSchemas checks that SQLite can parse each database's schema, until ctx is done. A read replica leaves that to the
@@ -13,7 +13,7 @@ func (n *Node) watchSchemas(ctx context.Context) {
 	if n.cfg.Nonvoter {
 		return
 	}
-	for backoff.Until(ctx, aligned.After(problemInterval)) {
+	for backoff.Until(ctx, coalesce.After(problemInterval)) {
 		for _, d := range n.databases.All() {
 			if n.shared.ChangingEpoch() { // a failover changes the version of every schema
 				break

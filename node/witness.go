@@ -31,13 +31,13 @@ func (n *Node) clusterData() cluster.Data {
 // Positions implements [cluster.Data]. A witness stores no databases, so it reports no positions to a candidate
 // for primary. Like any voter, it promises to reject older primaries, and its response counts toward the
 // candidate's quorum.
-func (w witness) Positions(_ context.Context, epoch uint64, _ state.Line) (map[string]state.Position, error) {
+func (w witness) Positions(_ context.Context, epoch uint64, _ state.Timeline) (map[string]state.Position, error) {
 	w.shared.Gate.Promise(walstream.Epoch(epoch))
 	return nil, nil
 }
 
 // Advance implements [cluster.Data]. It always fails, because a witness never campaigns.
-func (witness) Advance(context.Context, uint64, state.Line,
+func (witness) Advance(context.Context, uint64, state.Timeline,
 	map[string]promote.Target) (map[string]state.Position, error) {
 	return nil, catalog.ErrWitness
 }
@@ -91,5 +91,5 @@ func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []s
 	names := strings.Join(unreachable, " and ")
 	return fmt.Errorf("%w: no response from %s, and the witness stores no data; "+
 		"the commits are on this host and will be sent to %s after a reconnect; "+
-		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewCopies, names, names, unreachable[0])
+		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewReplicas, names, names, unreachable[0])
 }

@@ -21,11 +21,11 @@ const (
 	KindBase Kind = 3
 )
 
-// Place is the location in the primary's WAL at which a transaction ends, or zero if unknown. It is logged with
+// WALPosition is the location in the primary's WAL at which a transaction ends, or zero if unknown. It is logged with
 // the transaction, but the location is meaningful only on the node that read that WAL.
 //
 // When that node resumes reading its WAL, it uses the location to verify that it missed no commit.
-type Place struct {
+type WALPosition struct {
 	BootID  [16]byte // the kernel's boot ID
 	Device  uint64   // device number of the database file
 	Inode   uint64   // inode number of the database file
@@ -46,7 +46,7 @@ type Header struct {
 	Time  time.Time
 	Pre   Position // position before the transaction; zero for KindBase
 	Post  Position // position after the transaction, which may combine several commits
-	Place Place
+	Place WALPosition
 	// Uncounted is set if lsnode does not know how many SQLite commits this transaction combines. That happens
 	// when it finds changes by comparing pages, for example after downtime.
 	Uncounted bool

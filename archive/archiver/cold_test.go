@@ -11,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -23,7 +22,7 @@ type tieredStore struct {
 
 func (s *tieredStore) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	if o, err := s.Stat(ctx, key); err == nil && strings.Contains(key, "/0009/") && o.Modified.Unix() < s.cutoff.Load() {
-		return nil, o, coldstorage.ErrOffline
+		return nil, o, store.ErrOffline
 	}
 	return s.Store.Get(ctx, key, offset, length)
 }
@@ -36,7 +35,7 @@ func (w *world) meetColdSnapshot(p Policy) *tieredStore {
 	w.commitAndArchive()
 	time.Sleep(time.Minute)
 	tiered.cutoff.Store(time.Now().Unix())
-	if _, err := w.archiver.Test(w.t.Context(), testDB); !errors.Is(err, coldstorage.ErrOffline) || Unusable(err) {
+	if _, err := w.archiver.Test(w.t.Context(), testDB); !errors.Is(err, store.ErrOffline) || Unusable(err) {
 		w.t.Fatalf("Test() = %v, want cold storage and no damage", err)
 	}
 	return tiered

@@ -140,11 +140,11 @@ func TestOnlyInheritedSchemaRenewalsWaitForTheOpening(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		page     uint32
-		place    walstream.Place
+		place    walstream.WALPosition
 		wantWait bool
 	}{
 		"renewal":           {page: 1, wantWait: true},
-		"commit to page 1":  {page: 1, place: walstream.Place{Frame: 1}},
+		"commit to page 1":  {page: 1, place: walstream.WALPosition{Frame: 1}},
 		"uncaptured change": {page: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestOnlyInheritedSchemaRenewalsWaitForTheOpening(t *testing.T) {
 }
 
 // writePage logs a transaction that changes one page.
-func (w *world) writePage(no uint32, place walstream.Place) {
+func (w *world) writePage(no uint32, place walstream.WALPosition) {
 	w.content.Lock()
 	defer w.content.Unlock()
 	w.count = max(w.count, no)

@@ -7,16 +7,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/policy"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/renewal"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // policyWithoutExpiry is the policy of --archive-retention 0.
 func policyWithoutExpiry() Policy {
 	p := defaultSchedule()
-	p.Retention = renewal.Forever
+	p.Retention = policy.Forever
 	return p
 }
 
@@ -87,7 +87,7 @@ func TestDeniedDeletionStatesMinimumAgeOfLifecycleRule(t *testing.T) {
 		retention, snapshot time.Duration
 		want                string
 	}{
-		{retention: renewal.Forever, want: "at least 90 days, which also deletes the older history"},
+		{retention: policy.Forever, want: "at least 90 days, which also deletes the older history"},
 		{retention: 365 * day, want: "at least 1095 days"},
 		{retention: 30 * day, snapshot: 50 * day, want: "at least 150 days"},
 		{retention: time.Hour, want: "at least 3 days"},

@@ -10,7 +10,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -46,7 +45,7 @@ func (a *Archiver) archivedPageSize(ctx context.Context, s store.Store, d *Datab
 	a.mu.Unlock()
 	began := time.Now()
 	folder, err := restore.NewSource(s, d.name).Folder(ctx, epoch)
-	if Unusable(err) || errors.Is(err, store.ErrDenied) || errors.Is(err, coldstorage.ErrOffline) {
+	if Unusable(err) || errors.Is(err, store.ErrDenied) || errors.Is(err, store.ErrOffline) {
 		return 0, fmt.Errorf("%w: %w", errPageSizeUnknown, err)
 	}
 	if err != nil { // the first upload of every term needs such requests, so a retry is enough

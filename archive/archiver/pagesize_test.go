@@ -9,7 +9,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -108,7 +107,7 @@ func TestUnreadablePageSizeDoesNotStopUploads(t *testing.T) {
 	for name, fault := range map[string]store.Fault{
 		"denied":       {Err: store.ErrDenied},
 		"damaged":      {Err: store.ErrDamaged},
-		"cold storage": {Err: coldstorage.ErrOffline},
+		"cold storage": {Err: store.ErrOffline},
 		"server error": {Err: errTest},
 		"no response":  {Delay: time.Hour},
 	} {

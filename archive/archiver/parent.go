@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/internal/series"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -81,7 +80,7 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 // interposed reports whether an epoch is that of another cluster, which had the archive between this cluster's last
 // report and this term. Its folder may share a position with the log, but need not lead back to earlier restore points.
 func (a *Archiver) interposed(d *Database, epoch walstream.Epoch, last Report) bool {
-	return last.TXID != 0 && epoch > last.Epoch && !series.Same(epoch, last.Epoch) && !series.Same(epoch, a.cfg.Epoch) &&
+	return last.TXID != 0 && epoch > last.Epoch && !layout.SameSeries(epoch, last.Epoch) && !layout.SameSeries(epoch, a.cfg.Epoch) &&
 		a.logConfirms(d, last.TXID, last.Checksum)
 }
 
@@ -236,7 +235,7 @@ func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Databa
 func (a *Archiver) precedesLog(d *Database, r Report) bool {
 	_, reached := a.cfg.Log.At(d.name, r.TXID)
 	return !reached && r.TXID != 0 && r.TXID < a.cfg.Log.Last(d.name).TXID &&
-		r.Epoch < a.cfg.Epoch && series.Same(r.Epoch, a.cfg.Epoch) && !series.MayBeReset(r.Epoch, a.cfg.Epoch)
+		r.Epoch < a.cfg.Epoch && layout.SameSeries(r.Epoch, a.cfg.Epoch) && !layout.MayBeReset(r.Epoch, a.cfg.Epoch)
 }
 
 // logConfirms reports whether this node's log has transaction txid with the database checksum sum.
@@ -251,14 +250,14 @@ func (a *Archiver) reportAbandoned(d *Database, epoch walstream.Epoch, last, con
 	start := a.cfg.Start(d.name)
 	// A disk image accepts commits before it moves beyond the archive's epoch, so it may have used the same TXIDs.
 	_, logged := a.cfg.Log.At(d.name, last)
-	diverged := logged && confirmed < last && series.MayBeReset(epoch, a.cfg.Epoch)
+	diverged := logged && confirmed < last && layout.MayBeReset(epoch, a.cfg.Epoch)
 	if start.IsZero() || last <= start.TXID && !diverged {
 		return
 	}
 	a.cfg.Logger.Warn("the archive has commits that this cluster lacks, as after a reset to a disk image or lsnode recover; "+
 		"a plain restore no longer returns them; see lsnode archive list", "database", d.name, "archived_epoch", epoch,
 		"archived_txid", last, "position", start)
-	if a.cfg.OnAbandoned != nil && series.Same(epoch, a.cfg.Epoch) {
+	if a.cfg.OnAbandoned != nil && layout.SameSeries(epoch, a.cfg.Epoch) {
 		a.cfg.OnAbandoned(d.name, epoch)
 	}
 }

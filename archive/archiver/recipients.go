@@ -7,7 +7,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/capability"
 )
 
 // snapshotForNewRecipients requests a snapshot if a restore would need outdated encryption keys. Recipients are
@@ -16,7 +15,7 @@ import (
 //
 // The request is made only once per database, unless the archiver is reset.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
-	e, ok := capability.Find[capability.Recipients](s)
+	e, ok := store.FindCapability[store.Recipients](s)
 	if !ok || d.rekeyRequested {
 		return nil
 	}

@@ -7,11 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/internal/compose"
+	"github.com/lsnode/lsnode/archive/internal/ltxbuild"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/capability"
 )
 
 // withRepair runs the given function. If the function fails on a missing or damaged object, withRepair
@@ -31,7 +30,7 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 			p.proveBy(now.Add(proveAfter)) // other objects may be lost too
 		})
 		repairErr := a.repair(ctx, s, d, hole)
-		if errors.Is(repairErr, compose.ErrGap) {
+		if errors.Is(repairErr, ltxbuild.ErrGap) {
 			return err
 		}
 		if repairErr != nil {
@@ -47,7 +46,7 @@ func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, d
 // smaller segments provide more restore points.
 func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	for _, hole := range plan.Holes() {
-		if err := a.repair(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
+		if err := a.repair(ctx, s, d, hole); err != nil && !errors.Is(err, ltxbuild.ErrGap) {
 			return fmt.Errorf("repair the archive: %w", err)
 		}
 	}
@@ -57,7 +56,7 @@ func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Databa
 // repair uploads a missing or damaged archive object again. It rebuilds a segment from the transaction log, and
 // the current epoch's manifest from memory.
 //
-// The error wraps [compose.ErrGap] if the object cannot be repaired. Examples are a snapshot, and a damaged
+// The error wraps [ltxbuild.ErrGap] if the object cannot be repaired. Examples are a snapshot, and a damaged
 // segment that an earlier primary uploaded.
 func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
@@ -72,29 +71,29 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	}
 	a.mu.Unlock()
 	if segment.Min <= 1 || !own && !hole.Gone() || segment.Max > end.TXID || !a.logConfirms(d, end.TXID, end.Checksum) {
-		return compose.ErrGap
+		return ltxbuild.ErrGap
 	}
-	if e, ok := capability.Find[capability.Recipients](s); ok {
+	if e, ok := store.FindCapability[store.Recipients](s); ok {
 		if current, err := e.Current(ctx, folder.Manifest()); err != nil {
 			return err
 		} else if !current {
-			return compose.ErrGap
+			return ltxbuild.ErrGap
 		}
 	}
-	f, c, err := compose.Segment(ctx, a.cfg.Dir, a.cfg.Log, d.name, segment)
+	f, c, err := ltxbuild.Segment(ctx, a.cfg.Dir, a.cfg.Log, d.name, segment)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	if !hole.Gone() {
 		if err := s.Delete(ctx, folder.Key(segment)); errors.Is(err, store.ErrDenied) {
-			return errors.Join(err, compose.ErrGap)
+			return errors.Join(err, ltxbuild.ErrGap)
 		} else if err != nil {
 			return err
 		}
 	}
 	if _, err = a.putFile(ctx, s, d, folder, segment.Level, spooled(f), c); errors.Is(err, ErrForeign) {
-		err = errors.Join(err, compose.ErrGap)
+		err = errors.Join(err, ltxbuild.ErrGap)
 	}
 	return err
 }

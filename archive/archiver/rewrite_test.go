@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/internal/compose"
+	"github.com/lsnode/lsnode/archive/internal/ltxbuild"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
@@ -93,7 +93,7 @@ func TestRepairDeletesOnlyOwnSegmentsThatTheLogConfirms(t *testing.T) {
 			change(w, hole)
 			err := a.repair(w.t.Context(), w.store, d, hole)
 			deleted := w.requestCount(store.KindDelete) > 0
-			if deleted != (name == "repairable") || errors.Is(err, compose.ErrGap) == deleted {
+			if deleted != (name == "repairable") || errors.Is(err, ltxbuild.ErrGap) == deleted {
 				w.t.Errorf("%s: deleted: %t, error: %v", name, deleted, err)
 			}
 		})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -51,7 +50,7 @@ func (s *planner) snapshotInterval() time.Duration { return cmp.Or(s.policy.Snap
 // periodicAt returns when the schedule calls for the next snapshot, or zero if the age of the last one is unknown.
 func (s *planner) periodicAt() time.Time {
 	// Only a new snapshot ends the dependence on objects that a lifecycle rule has moved.
-	cold := s.tests.cold || errors.Is(s.failures[jobProve].err, coldstorage.ErrOffline)
+	cold := s.tests.cold || errors.Is(s.failures[jobProve].err, store.ErrOffline)
 	switch {
 	case s.snapshot.IsZero():
 		return time.Time{}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
@@ -139,7 +138,7 @@ func TestSecondSnapshotFollowsTheChanges(t *testing.T) {
 		{"shrunk to half", 0, 10 * day, func(w *world, _ Policy) { w.commitPages(100, map[uint32][]byte{1: w.randomPage()}) }, day},
 		{"shrunk less", 0, 10 * day, func(w *world, _ Policy) { w.commitPages(101, map[uint32][]byte{1: w.randomPage()}) }, 5 * day},
 		{"snapshot in cold storage", 0, 10 * day, func(w *world, _ Policy) {
-			w.store.Inject(store.Fault{Kind: store.KindGet, Key: w.archiver.Newest(), Err: coldstorage.ErrOffline})
+			w.store.Inject(store.Fault{Kind: store.KindGet, Key: w.archiver.Newest(), Err: store.ErrOffline})
 			w.randomize(2, 2)
 		}, day},
 	} {

@@ -9,7 +9,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/internal/compose"
+	"github.com/lsnode/lsnode/archive/internal/ltxbuild"
 	"github.com/lsnode/lsnode/archive/internal/ltxstream"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
@@ -31,7 +31,7 @@ func (a *Archiver) buildSegment(ctx context.Context, d *Database, from walstream
 		}
 		return a.streamTxn(ctx, d, large.Header)
 	}
-	if _, reached := a.cfg.Log.At(d.name, from.TXID); a.cfg.PeerLogs == nil || reached || !errors.Is(err, compose.ErrGap) {
+	if _, reached := a.cfg.Log.At(d.name, from.TXID); a.cfg.PeerLogs == nil || reached || !errors.Is(err, ltxbuild.ErrGap) {
 		return f, c, closer, err
 	}
 	room := max(space.Segment(a.cfg.Dir, math.MaxInt64), largeTxn) // such a transaction can be read only once, so it is staged
@@ -49,7 +49,7 @@ func (a *Archiver) buildSegment(ctx context.Context, d *Database, from walstream
 }
 
 // collectSegment builds the next segment from the given log, and stages it.
-func (a *Archiver) collectSegment(ctx context.Context, log compose.Log, d *Database, from walstream.Position,
+func (a *Archiver) collectSegment(ctx context.Context, log ltxbuild.Log, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (_ ltxBody, _ layout.Contents, _ io.Closer, err error) {
 	c := ltxfile.NewCollector(a.cfg.Dir)
 	defer c.Close() // it only releases a temporary file
@@ -99,7 +99,7 @@ func (e *largeError) Error() string { return "the transaction is too large to st
 
 // withoutLarge is a log in which a transaction's pages end with a [largeError] after limit bytes.
 type withoutLarge struct {
-	compose.Log
+	ltxbuild.Log
 	limit int64
 }
 

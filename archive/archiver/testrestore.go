@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/pace"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -121,7 +121,7 @@ func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error
 		return ctx.Err()
 	}
 	a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
-	if errors.Is(err, coldstorage.ErrOffline) {
+	if errors.Is(err, store.ErrOffline) {
 		err = fmt.Errorf("test restore of %s failed: %w", d.name, adviseIfCold(d, err))
 		a.update(d, func(p *planner, now time.Time) {
 			p.tests.metColdStorage(now)
@@ -151,7 +151,7 @@ func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error
 
 // adviseIfCold adds the quickest remedy to an error that cold storage has caused. It returns other errors unchanged.
 func adviseIfCold(d *Database, err error) error {
-	if !errors.Is(err, coldstorage.ErrOffline) {
+	if !errors.Is(err, store.ErrOffline) {
 		return err
 	}
 	return fmt.Errorf("%w; to make the newest state restorable now, run lsnode snapshot %s", err, d.name)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/internal/compose"
+	"github.com/lsnode/lsnode/archive/internal/ltxbuild"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/store"
@@ -65,12 +65,12 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 		at = a.archived(d)
 	}
 	for slow := time.Duration(0); at.TXID < goal.TXID; {
-		err, began := compose.ErrGap, time.Now()
+		err, began := ltxbuild.ErrGap, time.Now()
 		if !at.IsZero() {
 			err = a.uploadSegment(ctx, s, d, at, goal, slow)
 			slow = time.Since(began)
 		}
-		if errors.Is(err, errResized) || errors.Is(err, errPageSizeUnknown) || errors.Is(err, compose.ErrGap) {
+		if errors.Is(err, errResized) || errors.Is(err, errPageSizeUnknown) || errors.Is(err, ltxbuild.ErrGap) {
 			a.logSnapshotReason(d, at, goal, err)
 			d.retryEnd = 0
 			err = a.uploadBase(ctx, s, d)
@@ -143,7 +143,7 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 }
 
 // checkParent verifies, before a new primary's first upload, that it can append to what an earlier epoch
-// archived. If the error wraps [compose.ErrGap], the caller must start over with a snapshot.
+// archived. If the error wraps [ltxbuild.ErrGap], the caller must start over with a snapshot.
 func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database) error {
 	parent, ok := d.folder.pendingParent()
 	if !ok {
@@ -156,7 +156,7 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database) 
 	}
 	_, damage := layout.DecodeEpoch(text, d.name, parent)
 	if err = errors.Join(err, damage); err != nil {
-		return fmt.Errorf("%w: %w", compose.ErrGap, err)
+		return fmt.Errorf("%w: %w", ltxbuild.ErrGap, err)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database) 
 //
 // It normally stops once the segment is large enough or spans enough time. A retried upload ignores these
 // limits. The failed attempt may have reached the store, so the retry must produce an identical segment.
-func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, log compose.Log, d *Database, from walstream.Position,
+func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, log ltxbuild.Log, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
 	// The variable named full is this segment's cutoff time: commits at or after it go into the next segment.
@@ -174,7 +174,7 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, log compos
 	policy, full := a.policy(), time.Time{}
 	maxBytes := space.Segment(a.cfg.Dir, policy.SegmentBytes) // a segment is staged on disk
 	var pageSize uint32
-	return compose.Collect(ctx, c, log, d.name, from, until, func(t *walstream.Txn) bool {
+	return ltxbuild.Collect(ctx, c, log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
 			// An uncounted transaction may replace the whole database, so the state before it becomes a restore point.
 			return t.PageSize != pageSize || d.retryEnd == 0 && (c.Bytes() >= maxBytes || !t.Time.Before(full) || t.Uncounted)

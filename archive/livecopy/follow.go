@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// Place is an archive destination, such as a bucket or a directory, that holds the database.
-type Place struct {
+// Destination is an archive destination, such as a bucket or a directory, that holds the database.
+type Destination struct {
 	URL string
 	// Open connects to the destination. The Follower calls it on each poll until one call succeeds, and then
 	// reuses the result.
@@ -28,8 +28,8 @@ type Place struct {
 
 // Config configures a [Follower].
 type Config struct {
-	Path   string  // path of the replica; required
-	Places []Place // at least one is required
+	Path   string        // path of the replica; required
+	Places []Destination // at least one is required
 	// Interval is the delay after a poll that found new data. The default is one second. While polls find
 	// nothing, the delay grows exponentially, up to Interval * [MaxPauses].
 	Interval time.Duration
@@ -63,11 +63,11 @@ type Status struct {
 	// hold newer commits, so during such an outage the time advances no further than the replica's last commit.
 	Current time.Time
 	Anew    int // number of times that a download of the entire database was started for an existing replica
-	Places  []PlaceStatus
+	Places  []DestinationStatus
 }
 
-// PlaceStatus reports whether a destination is readable.
-type PlaceStatus struct {
+// DestinationStatus reports whether a destination is readable.
+type DestinationStatus struct {
 	URL string
 	// Err says why the replica cannot follow this archive destination, or is nil if there is no problem. It is
 	// also set if the replica's content does not match its checksum.
@@ -102,7 +102,7 @@ func New(cfg Config) *Follower {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	f := &Follower{cfg: cfg, timeout: pollTimeout, grace: restore.ShortPatience, status: Status{Path: cfg.Path}}
 	for _, p := range cfg.Places {
-		f.status.Places = append(f.status.Places, PlaceStatus{URL: p.URL})
+		f.status.Places = append(f.status.Places, DestinationStatus{URL: p.URL})
 	}
 	return f
 }

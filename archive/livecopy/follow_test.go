@@ -101,7 +101,7 @@ func TestFollowLitestream(t *testing.T) {
 	w.step()
 	w.step()
 	path := filepath.Join(t.TempDir(), "copy.db")
-	f := follow(t, path, Place{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }})
+	f := follow(t, path, Destination{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }})
 	f.waitForNewest(w)
 	for range 3 {
 		w.step()
@@ -293,7 +293,7 @@ func TestFollowRefuses(t *testing.T) {
 	empty := filepath.Join(dir, "empty.db")
 	denied := store.NewMemory(nil)
 	denied.Inject(store.Fault{Err: store.ErrDenied})
-	err := New(Config{Path: empty, Places: []Place{placeOf(denied)}}).Run(t.Context())
+	err := New(Config{Path: empty, Places: []Destination{placeOf(denied)}}).Run(t.Context())
 	if !errors.Is(err, store.ErrDenied) {
 		t.Errorf("an archive that denies access: %v", err)
 	}

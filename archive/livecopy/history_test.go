@@ -82,7 +82,7 @@ func (w *world) fork() (*world, *store.Memory) {
 
 // replicaOf runs a follower until its replica has the newest commit of the simulated database w. It then stops
 // the follower and returns the replica's path.
-func replicaOf(t *testing.T, w *world, places ...Place) string {
+func replicaOf(t *testing.T, w *world, places ...Destination) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, places...)
@@ -93,7 +93,7 @@ func replicaOf(t *testing.T, w *world, places ...Place) string {
 }
 
 // promote promotes the replica at path and returns the log output.
-func promote(t *testing.T, path string, places ...Place) (string, error) {
+func promote(t *testing.T, path string, places ...Destination) (string, error) {
 	var log bytes.Buffer
 	f := New(Config{Path: path, Places: places, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	f.timeout, f.grace = testTimeout, testTimeout
@@ -149,7 +149,7 @@ func TestFollowTwoHistories(t *testing.T) {
 		for range commits {
 			w.step()
 		}
-		places := []Place{placeOf(abandoned.st), placeOf(st)}
+		places := []Destination{placeOf(abandoned.st), placeOf(st)}
 		f := follow(t, path, places...)
 		f.waitForNewest(w)
 		f.waitForCurrent()
@@ -181,7 +181,7 @@ func TestFollowTwoHistories(t *testing.T) {
 // growth and compaction of the backup must not cause a full download.
 func TestFollowLitestreamReinitialized(t *testing.T) {
 	st := store.NewMemory(nil)
-	place := Place{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }}
+	place := Destination{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }}
 	w := newApplication(t, st)
 	w.commit(1, "INSERT INTO note VALUES('first')")
 	w.snapshot()
@@ -247,7 +247,7 @@ func TestFollowSilentDestination(t *testing.T) {
 	f.waitFor("freshness by commit time", func(s Status) bool { return s.Current.After(before.Add(-testTimeout)) })
 	testenv.Must(t, f.end())
 	w.step()
-	log, err := promote(t, f.path, Place{URL: "silent", Open: placeOf(stale).Open}, placeOf(live))
+	log, err := promote(t, f.path, Destination{URL: "silent", Open: placeOf(stale).Open}, placeOf(live))
 	if err != nil || !strings.Contains(log, "may hold newer commits") || !strings.Contains(log, "archive=silent") {
 		t.Errorf("promote: %v\n%s", err, log)
 	}

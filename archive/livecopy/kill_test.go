@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 		st, err := dir.New(os.Getenv("FOLLOW_TEST_ARCHIVE"), nil)
 		if err == nil {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-			err = New(Config{Path: path, Places: []Place{placeOf(st)}, Interval: time.Millisecond, Logger: log}).Run(context.Background())
+			err = New(Config{Path: path, Places: []Destination{placeOf(st)}, Interval: time.Millisecond, Logger: log}).Run(context.Background())
 		}
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

@@ -12,7 +12,7 @@ import (
 
 // destination is one store that holds the archive, together with the state of polling it.
 type destination struct {
-	Place
+	Destination
 	trail *restore.Trail // reads the archive; nil until Open succeeds. A running poll has exclusive use of it.
 
 	polling time.Time // start of the running poll; zero if none is running
@@ -47,12 +47,12 @@ type finishedPoll struct {
 	answer answer
 }
 
-func newPoller(places []Place, timeout time.Duration) *poller {
+func newPoller(places []Destination, timeout time.Duration) *poller {
 	// The channel has one slot per store, so a polling goroutine can deliver its result and exit even if nobody
 	// is receiving.
 	p := &poller{timeout: timeout, finished: make(chan finishedPoll, len(places))}
 	for _, place := range places {
-		p.all = append(p.all, &destination{Place: place, stallMax: timeout})
+		p.all = append(p.all, &destination{Destination: place, stallMax: timeout})
 	}
 	return p
 }

@@ -200,10 +200,10 @@ func (w *world) remove(epoch walstream.Epoch, level layout.Level, from, to int) 
 }
 
 // places returns a list of archive destinations that contains only the test's store.
-func (w *world) places() []Place { return []Place{placeOf(w.st)} }
+func (w *world) places() []Destination { return []Destination{placeOf(w.st)} }
 
-func placeOf(st store.Store) Place {
-	return Place{URL: st.URL(), Open: func(context.Context) (*restore.Source, error) { return restore.NewSource(st, "app"), nil }}
+func placeOf(st store.Store) Destination {
+	return Destination{URL: st.URL(), Open: func(context.Context) (*restore.Source, error) { return restore.NewSource(st, "app"), nil }}
 }
 
 // following wraps a Follower that a test runs in a background goroutine.
@@ -219,7 +219,7 @@ type following struct {
 const testTimeout = 500 * time.Millisecond
 
 // follow starts a follower with its replica at path.
-func follow(t testing.TB, path string, places ...Place) *following {
+func follow(t testing.TB, path string, places ...Destination) *following {
 	t.Helper()
 	f := New(Config{Path: path, Places: places, Interval: time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	f.timeout = testTimeout

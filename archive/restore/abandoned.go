@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/internal/series"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/walstream"
@@ -43,7 +42,7 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 		if !m.Created.After(t.Time) {
 			break
 		}
-		if p := read[previous]; !series.Same(previous, m.Epoch) ||
+		if p := read[previous]; !layout.SameSeries(previous, m.Epoch) ||
 			p != nil && !abandons(m, previous, Chain{p}.newest(math.MaxUint64)) {
 			continue
 		}
@@ -77,7 +76,7 @@ func (s *Source) planAbandoned(ctx context.Context, current *Plan, t Target) (be
 func abandons(m layout.Epoch, folder walstream.Epoch, txid walstream.TXID) bool {
 	// After an ordinary election, the transactions between Branch and Start are late uploads of the same timeline.
 	// A reset cluster repeats epochs and TXIDs until it sees the archive, so its Start does not prove that.
-	bypassed := m.Parent != 0 && folder > m.Parent || series.MayBeReset(folder, m.Epoch)
+	bypassed := m.Parent != 0 && folder > m.Parent || layout.MayBeReset(folder, m.Epoch)
 	return bypassed && txid > m.Branch ||
 		m.Left(walstream.Position{Epoch: folder, TXID: txid, Checksum: m.Start.Checksum})
 }

@@ -71,9 +71,9 @@ func TestTimesThatGoBack(t *testing.T) {
 func TestStaleDestinationIsInexact(t *testing.T) {
 	stale, current := store.NewMemory(nil), store.NewMemory(nil)
 	archivetest.Build(t, stale, "app", "epoch 1\nsnapshot 1\nraw 2-2")
-	var places []restore.Place
+	var places []restore.Destination
 	for _, st := range []store.Store{current, stale} {
-		places = append(places, restore.Place{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
+		places = append(places, restore.Destination{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
 	}
 	exact := func(txid walstream.TXID) bool {
 		p, _, err := restore.Newest(t.Context(), places, "app", restore.Target{Time: archivetest.Time(txid)}, time.Minute)

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/lsnode/lsnode/archive/internal/series"
+	"github.com/lsnode/lsnode/archive/layout"
 )
 
 // bridge gives the oldest folder of c a parent if its manifest names none, although an earlier folder holds the
@@ -29,7 +29,7 @@ func (s *Source) bridge(ctx context.Context, c Chain) (bool, error) {
 			continue
 		}
 		// A reset to a disk image may have abandoned any history since the last recovery; see [Source.planAbandoned].
-		if series.MayBeReset(m.Start.Epoch, m.Epoch) && series.Same(epoch, m.Epoch) {
+		if layout.MayBeReset(m.Start.Epoch, m.Epoch) && layout.SameSeries(epoch, m.Epoch) {
 			break
 		}
 		f, err := s.folderUnlessEmpty(ctx, epoch)

@@ -26,9 +26,9 @@ func TestStaleDestinationHasDeletedDatabase(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var places []restore.Place
+	var places []restore.Destination
 	for _, st := range []store.Store{stale, current} {
-		places = append(places, restore.Place{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
+		places = append(places, restore.Destination{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
 	}
 	want := func(target restore.Target, txid walstream.TXID, wantErr error) {
 		t.Helper()

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Place is one of several archive destinations that should hold the same databases.
-type Place struct {
+// Destination is one of several archive destinations that should hold the same databases.
+type Destination struct {
 	URL  string
 	Open func(context.Context) (store.Store, error) // connects to the destination; called at most once per search
 }
@@ -44,7 +44,7 @@ type Search struct {
 // Newest searches several archive destinations for the named database, and returns the newest state that can be
 // restored for target. Once one destination has a match, the others get the given timeout to respond. See
 // [Search.Newest] for details.
-func Newest(ctx context.Context, places []Place, name string, target Target,
+func Newest(ctx context.Context, places []Destination, name string, target Target,
 	timeout time.Duration) (best *Point, rest []error, err error) {
 	return Search{Timeout: timeout}.Newest(ctx, places, name, target)
 }
@@ -54,13 +54,13 @@ func Newest(ctx context.Context, places []Place, name string, target Target,
 //
 // If some destinations fail or time out, their errors are returned in the slice. If all of them do, their
 // errors are returned in err instead.
-func (s Search) Newest(ctx context.Context, places []Place, name string,
+func (s Search) Newest(ctx context.Context, places []Destination, name string,
 	target Target) (best *Point, rest []error, err error) {
 	if len(places) == 1 && s.OnWait == nil {
 		best, err = places[0].find(ctx, name, target)
 		return best, nil, err
 	}
-	results := gather(ctx, s, places, func(ctx context.Context, p Place) (*Point, bool, error) {
+	results := gather(ctx, s, places, func(ctx context.Context, p Destination) (*Point, bool, error) {
 		point, err := p.find(ctx, name, target)
 		return point, err == nil, err
 	})
@@ -93,8 +93,8 @@ func (s Search) Newest(ctx context.Context, places []Place, name string,
 // Query calls the query callback concurrently for each archive destination in places. It returns the values and
 // errors in the same order as the destinations. Once a callback returns found == true, the others have
 // s.Timeout to finish. Those that do not finish get the error [ErrNoResponse].
-func Query[T any](ctx context.Context, s Search, places []Place,
-	query func(context.Context, Place) (value T, found bool, err error)) (values []T, errs []error) {
+func Query[T any](ctx context.Context, s Search, places []Destination,
+	query func(context.Context, Destination) (value T, found bool, err error)) (values []T, errs []error) {
 	for _, r := range gather(ctx, s, places, query) {
 		values, errs = append(values, r.value), append(errs, r.err)
 	}
@@ -111,8 +111,8 @@ type response[T any] struct {
 
 // gather queries all archive destinations concurrently and returns their responses in the same order. Once a
 // query returns found == true, gather waits at most s.Timeout for the others.
-func gather[T any](ctx context.Context, s Search, places []Place,
-	query func(context.Context, Place) (value T, found bool, err error)) []response[T] {
+func gather[T any](ctx context.Context, s Search, places []Destination,
+	query func(context.Context, Destination) (value T, found bool, err error)) []response[T] {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	responses := make(chan response[T], len(places)) // buffered, so that an abandoned query can still exit
@@ -157,7 +157,7 @@ func gather[T any](ctx context.Context, s Search, places []Place,
 	return all
 }
 
-func (p Place) find(ctx context.Context, name string, target Target) (*Point, error) {
+func (p Destination) find(ctx context.Context, name string, target Target) (*Point, error) {
 	st, err := p.Open(ctx)
 	if err != nil {
 		return nil, err
@@ -166,15 +166,15 @@ func (p Place) find(ctx context.Context, name string, target Target) (*Point, er
 }
 
 // DatabasesIn calls [Search.Databases] with the timeout [Patience].
-func DatabasesIn(ctx context.Context, places []Place) (names []string, err error) {
+func DatabasesIn(ctx context.Context, places []Destination) (names []string, err error) {
 	return Search{Timeout: Patience}.Databases(ctx, places)
 }
 
 // Databases returns the sorted names of the databases in any of the destinations. It returns an error only if
 // it found no database and at least one destination could not be read.
-func (s Search) Databases(ctx context.Context, places []Place) (names []string, err error) {
+func (s Search) Databases(ctx context.Context, places []Destination) (names []string, err error) {
 	var errs []error
-	for _, r := range gather(ctx, s, places, func(ctx context.Context, p Place) ([]string, bool, error) {
+	for _, r := range gather(ctx, s, places, func(ctx context.Context, p Destination) ([]string, bool, error) {
 		in, err := p.databases(ctx)
 		return in, len(in) > 0, err
 	}) {
@@ -191,7 +191,7 @@ func (s Search) Databases(ctx context.Context, places []Place) (names []string, 
 	return names, nil
 }
 
-func (p Place) databases(ctx context.Context) ([]string, error) {
+func (p Destination) databases(ctx context.Context) ([]string, error) {
 	st, err := p.Open(ctx)
 	if err != nil {
 		return nil, err

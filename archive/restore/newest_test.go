@@ -40,7 +40,7 @@ func TestNewest(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var places []restore.Place
+				var places []restore.Destination
 				for i, script := range []string{tt.first, tt.second} {
 					st := store.NewMemory(nil)
 					if script != "" {
@@ -49,7 +49,7 @@ func TestNewest(t *testing.T) {
 					if tt.fault[i] != (store.Fault{}) {
 						st.Inject(tt.fault[i])
 					}
-					places = append(places, restore.Place{
+					places = append(places, restore.Destination{
 						URL: []string{"first", "second"}[i], Open: func(context.Context) (store.Store, error) { return st, nil },
 					})
 				}
@@ -81,7 +81,7 @@ func TestNewest(t *testing.T) {
 // A database is archived to several destinations. If a restore finds a damaged object in one of them, Point.Use
 // restarts the restore from another.
 func TestUse(t *testing.T) {
-	var places []restore.Place
+	var places []restore.Destination
 	for _, url := range []string{"first", "second", "third"} {
 		st := store.NewMemory(nil)
 		archivetest.Build(t, st, "app", twoEpochs)
@@ -93,7 +93,7 @@ func TestUse(t *testing.T) {
 				}
 			}
 		}
-		places = append(places, restore.Place{URL: url, Open: func(context.Context) (store.Store, error) { return st, nil }})
+		places = append(places, restore.Destination{URL: url, Open: func(context.Context) (store.Store, error) { return st, nil }})
 	}
 	p, _, err := restore.Newest(t.Context(), places, "app", restore.Target{}, time.Second)
 	if err != nil {
@@ -142,7 +142,7 @@ func TestUseStalledDownload(t *testing.T) {
 				if tt.second != "" {
 					archivetest.Build(t, second, "app", tt.second)
 				}
-				p, _, err := restore.Newest(t.Context(), []restore.Place{
+				p, _, err := restore.Newest(t.Context(), []restore.Destination{
 					{URL: "first", Open: func(context.Context) (store.Store, error) { return first, nil }},
 					{URL: "second", Open: func(context.Context) (store.Store, error) { return second, nil }},
 				}, "app", restore.Target{}, restore.ShortPatience)
@@ -180,7 +180,7 @@ func TestSearchSilentDestination(t *testing.T) {
 			OnWait:    func(url string) { events = append(events, "wait "+url) },
 			OnTimeout: func(url string) { events = append(events, "timeout "+url) },
 		}
-		names, err := search.Databases(t.Context(), []restore.Place{
+		names, err := search.Databases(t.Context(), []restore.Destination{
 			{URL: "silent", Open: func(context.Context) (store.Store, error) { return silent, nil }},
 			{URL: "healthy", Open: func(context.Context) (store.Store, error) { return healthy, nil }},
 		})

@@ -22,8 +22,8 @@ type Point struct {
 	Time     time.Time // commit time at Position
 
 	target Target
-	search Search  // the search across archive destinations that found this restore point
-	others []Place // the other archive destinations, to try if reading from Store fails
+	search Search        // the search across archive destinations that found this restore point
+	others []Destination // the other archive destinations, to try if reading from Store fails
 	// spare is the runner-up: the newest restore point that was found in a different archive destination. It
 	// may be nil.
 	spare *Point

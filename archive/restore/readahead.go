@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/lsnode/lsnode/archive/internal/series"
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -34,7 +34,7 @@ func (r *readAhead) folder(ctx context.Context, epoch walstream.Epoch) (*Folder,
 	r.reads = map[walstream.Epoch]func() (*Folder, error){}
 	for i := slices.Index(r.epochs, epoch); i > 0 && len(r.reads) < maxReadAhead; i-- {
 		older := r.epochs[i-1]
-		if r.calls < maxReadAhead && series.Same(older, r.epochs[i]) {
+		if r.calls < maxReadAhead && layout.SameSeries(older, r.epochs[i]) {
 			break
 		}
 		r.reads[older] = r.start(ctx, older)

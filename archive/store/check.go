@@ -8,8 +8,6 @@ import (
 	"io"
 	"strings"
 	"time"
-
-	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
 )
 
 // Check verifies that s enforces conditional writes and preserves content and metadata, by writing a probe
@@ -22,7 +20,7 @@ func Check(ctx context.Context, s Store) (err error) {
 	if err := sweepProbes(ctx, s); err != nil {
 		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}
-	key := checkkey.Prefix + time.Now().UTC().Format(probeTime) + "-" + rand.Text()
+	key := CheckKeyPrefix + time.Now().UTC().Format(probeTime) + "-" + rand.Text()
 	defer func() {
 		// Clean up even if ctx has been canceled.
 		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -57,11 +55,11 @@ const probeTime = "20060102T150405"
 
 func sweepProbes(ctx context.Context, s Store) error {
 	var old []string
-	for o, err := range s.List(ctx, checkkey.Prefix, "", true) {
+	for o, err := range s.List(ctx, CheckKeyPrefix, "", true) {
 		if err != nil {
 			return err
 		}
-		began, _, _ := strings.Cut(strings.TrimPrefix(o.Key, checkkey.Prefix), "-")
+		began, _, _ := strings.Cut(strings.TrimPrefix(o.Key, CheckKeyPrefix), "-")
 		if at, err := time.Parse(probeTime, began); err == nil && time.Since(at) > time.Hour {
 			old = append(old, o.Key)
 		}

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
-
-	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
 )
 
 // clockKey names an object that is written only to read back its modification time.
-const clockKey = checkkey.Prefix + "clock"
+const clockKey = CheckKeyPrefix + "clock"
 
 // The Now function returns the current time on the store's server, by writing an empty object and reading its
 // modification time. This takes three store calls. If the write fails, as in a full store, Now returns the time

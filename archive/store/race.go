@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
 )
 
 // barrier makes concurrent writes wait for each other after each has sent part of its body.
@@ -94,7 +92,7 @@ func CheckRace(ctx context.Context, s Store) error {
 	var all sync.WaitGroup
 	for i := range races {
 		// Use a separate key per race: some stores allow only one write per second to a key.
-		key := checkkey.Prefix + began + "-" + rand.Text()
+		key := CheckKeyPrefix + began + "-" + rand.Text()
 		keys = append(keys, key)
 		all.Go(func() { errs[i] = race(ctx, s, key) })
 	}

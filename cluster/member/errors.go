@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
-	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 )
@@ -88,7 +88,7 @@ func errorsByCode() map[string]error {
 		"invalid":       ErrInvalid,
 		"not-leader":    errNotLeader,
 		"unknown":       consensus.ErrUnknown,
-		"promised":      promise.ErrPromised,
+		"promised":      leasing.ErrPromised,
 		"rotating":      state.ErrRotating,
 		"twin":          ErrTwin,
 		"task-busy":     state.ErrTaskBusy,

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/mux"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // ForgetFormerMembers periodically releases what this node has cached about nodes that are no longer members:
@@ -14,7 +14,7 @@ import (
 func (m *Member) ForgetFormerMembers(ctx context.Context, interval time.Duration) {
 	for {
 		select {
-		case <-aligned.After(interval):
+		case <-coalesce.After(interval):
 		case <-ctx.Done():
 			return
 		}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // Gossip probes over UDP, so it declares healthy members dead if UDP is blocked. A node therefore pings such members
@@ -102,7 +102,7 @@ func (m *Member) pingLoop(ctx context.Context, id string) {
 			return
 		}
 		select {
-		case <-aligned.After(pingInterval):
+		case <-coalesce.After(pingInterval):
 		case <-ctx.Done():
 		}
 	}

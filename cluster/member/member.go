@@ -16,7 +16,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/internal/advertise"
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
-	"github.com/lsnode/lsnode/cluster/internal/foreign"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
@@ -49,7 +48,7 @@ type Member struct {
 	self    string                 // the node's ID
 	id      atomic.Pointer[string] // the cluster ID; "" until the node belongs to a cluster
 	Machine *Machine               // the Raft state machine
-	Foreign *foreign.Watch         // contacts with other clusters that have this token
+	Foreign *mux.ForeignWatch      // contacts with other clusters that have this token
 	Life    string                 // random ID that distinguishes this process from others with the same identity
 	// changed wakes the goroutines that wait on [Member.Changed]. It is signaled when the replicated state,
 	// this node's role, the members, their liveness, the timing or the tokens change.
@@ -90,7 +89,7 @@ type Member struct {
 func New(config Config, self, id string) *Member {
 	m := &Member{config: config, logger: config.Logger, self: self, Life: identity.NewID(), removed: make(chan struct{})}
 	m.id.Store(&id)
-	m.Foreign = &foreign.Watch{Own: m.ID, Logger: config.Logger}
+	m.Foreign = &mux.ForeignWatch{Own: m.ID, Logger: config.Logger}
 	m.features.table, m.features.next, m.features.asked = feature.Table{}, map[string]time.Time{}, map[string]bool{}
 	m.Server = rpc.NewServer(m.logger)
 	m.Machine = NewMachine(&m.changed, config.Logger)

@@ -7,8 +7,6 @@ import (
 	"net"
 	"strings"
 	"time"
-
-	"github.com/lsnode/lsnode/cluster/internal/foreign"
 )
 
 // maxClusterID limits the cluster ID that a peer sends.
@@ -30,9 +28,9 @@ func (m *Mux) serverConfig() *tls.Config {
 }
 
 // checkCluster runs on both ends of every connection, after the handshake. It returns an error if the peer belongs to
-// another cluster; see package foreign.
+// another cluster; see package mux.
 func (m *Mux) checkCluster(c *Conn) error {
-	offered, differs := strings.CutPrefix(c.protocol, foreign.Prefix)
+	offered, differs := strings.CutPrefix(c.protocol, ForeignPrefix)
 	if !differs {
 		return nil
 	}
@@ -45,7 +43,7 @@ func (m *Mux) checkCluster(c *Conn) error {
 	}
 	theirs, err := io.ReadAll(io.LimitReader(c, maxClusterID))
 	if len(theirs) == 0 {
-		return fmt.Errorf("%w, whose ID did not arrive (%v)", foreign.ErrCluster, err)
+		return fmt.Errorf("%w, whose ID did not arrive (%v)", ErrForeignCluster, err)
 	}
 	return m.config.Foreign.Note(string(theirs), address)
 }

@@ -17,8 +17,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/internal/dialing"
-	"github.com/lsnode/lsnode/cluster/internal/foreign"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/internal/sys/network"
@@ -56,7 +54,7 @@ type Config struct {
 	// replica may; see [Mux.Detours]. By default it is not.
 	Outside func() bool
 	// Foreign rejects the members of other clusters. By default, every holder of the token is accepted.
-	Foreign *foreign.Watch
+	Foreign *ForeignWatch
 	// Logger receives log messages. By default they are discarded.
 	Logger *slog.Logger
 }
@@ -284,7 +282,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 
 // dial makes a single attempt to open a TLS connection to hostport, using the credentials in config.
 func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*Conn, error) {
-	dialer := net.Dialer{KeepAliveConfig: keepAlive(), Timeout: dialing.ConnectTimeout(ctx)}
+	dialer := net.Dialer{KeepAliveConfig: keepAlive(), Timeout: ConnectTimeout(ctx)}
 	tcp, err := m.sockets.Dial(ctx, dialer, hostport)
 	if err != nil {
 		return nil, err

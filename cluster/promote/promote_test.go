@@ -33,7 +33,7 @@ func target(p state.Position, from ...string) Target { return Target{Position: p
 // The line variable is the timeline (sequence of epochs) that the tests use. For the database "app", failovers
 // discarded all commits of epoch 2, and those of epoch 1 after TXID 10. The current epoch, 3, starts at that
 // TXID.
-var line = state.Line{Terms: []state.Term{
+var line = state.Timeline{Terms: []state.Term{
 	{Epoch: 1, Start: map[string]state.Position{"app": {}, "log": {}}},
 	{Epoch: 2, Start: map[string]state.Position{"app": pos(1, 10), "log": {}}},
 	{Epoch: 3, Start: map[string]state.Position{"app": pos(1, 10), "log": pos(2, 7)}},

@@ -5,7 +5,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
@@ -25,7 +24,7 @@ func NewMuxClient(m *mux.Mux) *Client { return NewClient(MuxDialer(m)) }
 // MuxDialer returns a Dialer that connects through m and sets [PeerTimeout].
 func MuxDialer(m *mux.Mux) Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := m.Dial(dialing.WithConnectTimeout(ctx, connectTimeout), address, Protocol)
+		conn, err := m.Dial(mux.WithConnectTimeout(ctx, connectTimeout), address, Protocol)
 		if err != nil {
 			return nil, err
 		}

@@ -189,7 +189,7 @@ func lookup(log []state.Position) state.Lookup {
 
 // onLine returns log without its diverged tail: the entries that a failover has excluded from the cluster's
 // timeline.
-func onLine(line state.Line, log []state.Position) []state.Position {
+func onLine(line state.Timeline, log []state.Position) []state.Position {
 	if len(log) == 0 {
 		return nil
 	}
@@ -271,7 +271,7 @@ func (n *node) truncateLog(log []state.Position) {
 
 // handlePositionRequest handles a candidate's request for this voter's log position. It defers the response
 // until any lease that the voter has granted is over, and rejects a candidate with an outdated epoch.
-func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
+func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Timeline) {
 	if !n.participates {
 		return
 	}

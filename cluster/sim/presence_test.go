@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/internal/presence"
+	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 	"github.com/lsnode/lsnode/cluster/state"
 )
@@ -22,7 +22,7 @@ type absences struct {
 	takeovers int                      // elections that did not wait for a primary that the candidate never followed
 }
 
-// presenceRules injects bugs into the use of package presence.
+// presenceRules injects bugs into the use of package promote.
 type presenceRules struct {
 	anyElection    bool // being asked in an election counts as presence, even after an absence
 	witnessForgets bool // a restarted witness assumes that it has sustained nothing
@@ -31,7 +31,7 @@ type presenceRules struct {
 
 // process is the volatile state of one node.
 type process struct {
-	record   *presence.Record
+	record   *promote.Presence
 	followed uint64          // the newest primary whose lease it has renewed after the promotion
 	asked    map[uint64]bool // the epochs in whose election it was asked
 }
@@ -40,18 +40,18 @@ func (a *absences) started(n *node) {
 	if a == nil {
 		return
 	}
-	a.processes[n.i] = process{record: &presence.Record{Node: id(n.i)}, asked: map[uint64]bool{}}
+	a.processes[n.i] = process{record: &promote.Presence{Node: id(n.i)}, asked: map[uint64]bool{}}
 	if a.witnessForgets && n.witness() {
-		a.processes[n.i].record.Asked(1, state.Line{Terms: []state.Term{{Epoch: 1}}})
+		a.processes[n.i].record.Asked(1, state.Timeline{Terms: []state.Term{{Epoch: 1}}})
 	}
 }
 
-func (a *absences) asked(n *node, epoch uint64, line state.Line) {
+func (a *absences) asked(n *node, epoch uint64, line state.Timeline) {
 	if a == nil || epoch < n.voter.Promised() {
 		return
 	}
 	if a.anyElection && !n.witness() {
-		line = state.Line{}
+		line = state.Timeline{}
 	}
 	p := a.processes[n.i]
 	p.record.Asked(epoch, line)
@@ -107,7 +107,7 @@ func (a *absences) mustWait(n *node) bool {
 			missed += a.alone[term.Epoch]
 		}
 	}
-	if missed > presence.BriefGrants*timing.Lease {
+	if missed > promote.BriefGrants*timing.Lease {
 		n.w.violate("%s gives up %v of commits that it was away for", n, missed)
 	}
 	return false

@@ -14,7 +14,7 @@ import (
 type primary struct {
 	leading         int    // the Raft term in which this node leads, or 0
 	epoch           uint64 // epoch in which this node is a candidate or the primary
-	line            state.Line
+	line            state.Timeline
 	candidacyVoters set // the voters when this node became a candidate
 	answers         []promote.Answer
 	logs            map[string][]state.Position // each voter's log as sent to this candidate, by node ID
@@ -166,7 +166,7 @@ func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []stat
 	case n.w.rules.anyAnswer || n.w.rules.ownPosition && own && len(n.logs) > len(in.Voters)/2:
 		in.Voters = []string{id(n.i)}
 	case n.w.rules.noCut || n.w.rules.noLine:
-		in.Line = state.Line{}
+		in.Line = state.Timeline{}
 	}
 	plan, err := promote.Choose(in)
 	if err != nil || n.w.absences.mustWait(n) {

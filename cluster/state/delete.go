@@ -59,6 +59,6 @@ func (s *State) IsRegistered(db string) bool {
 }
 
 // IsDeleted reports whether p is a position of a deleted incarnation of the database's name.
-func (l Line) IsDeleted(db string, p Position) bool {
+func (l Timeline) IsDeleted(db string, p Position) bool {
 	return !p.IsZero() && p.Compare(l.Deleted[db]) <= 0
 }

@@ -20,7 +20,7 @@
 //     in ascending order.
 //   - A new primary never starts from a commit that an earlier failover discarded.
 //
-// [Line] is the timeline derived from the history. It determines which commits have survived all failovers, and
+// [Timeline] is the timeline derived from the history. It determines which commits have survived all failovers, and
 // where a diverged log must be truncated.
 //
 // The state also tracks the rotation of the cluster's secret token, which has three phases. Nodes first accept

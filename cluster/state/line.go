@@ -20,9 +20,9 @@ type Term struct {
 	Start map[string]Position `json:"start,omitempty"`
 }
 
-// Line is the cluster's timeline: the [Term] of each primary, in ascending order of epoch. Nodes compare their
-// logs with it to find commits that a failover discarded. A Line is never modified in place.
-type Line struct {
+// Timeline is the cluster's timeline: the [Term] of each primary, in ascending order of epoch. Nodes compare their
+// logs with it to find commits that a failover discarded. A Timeline is never modified in place.
+type Timeline struct {
 	Terms []Term `json:"reigns,omitempty"`
 	// Deleted is State.Deleted. It is too large for the messages of an election, and the candidate applies its own.
 	Deleted map[string]Position `json:"-"`
@@ -41,7 +41,7 @@ type Segment struct {
 }
 
 // Newest returns the epoch of the most recent primary, or zero if there has been none.
-func (l Line) Newest() uint64 {
+func (l Timeline) Newest() uint64 {
 	if len(l.Terms) == 0 {
 		return 0
 	}
@@ -50,7 +50,7 @@ func (l Line) Newest() uint64 {
 
 // Start returns the position that a database had when the primary of the given epoch took over. It returns
 // false if no such position is recorded.
-func (l Line) Start(db string, epoch uint64) (Position, bool) {
+func (l Timeline) Start(db string, epoch uint64) (Position, bool) {
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		if r := l.Terms[i]; r.Epoch == epoch {
 			p, ok := r.Start[db]
@@ -63,7 +63,7 @@ func (l Line) Start(db string, epoch uint64) (Position, bool) {
 // BranchPoint returns the database's last surviving position in the given epoch, which is where a later primary
 // took over. It returns false if no later primary has taken over from that epoch, or if a failover discarded
 // the whole epoch.
-func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
+func (l Timeline) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	for _, s := range l.Segments(db) {
 		if s.Epoch == epoch && s.To != math.MaxUint64 {
 			return s.End, true
@@ -75,7 +75,7 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 // Segments returns the commits of a database that have survived all failovers, as one range of transactions per
 // epoch, newest first. Epochs that were discarded entirely are omitted. An empty result means that nothing is
 // recorded about the database, and callers then accept any position as valid.
-func (l Line) Segments(db string) []Segment {
+func (l Timeline) Segments(db string) []Segment {
 	var out []Segment
 	// Walk back through the primaries, newest first. The position at which each one took over marks the end of
 	// its predecessor's surviving commits. The newest primary's range has no end yet.
@@ -120,12 +120,12 @@ func (s Segment) contains(p Position) bool {
 }
 
 // effectiveSegments returns the ranges of a database's commits that no failover has discarded. Unlike
-// [Line.Segments], it accepts the newest primary's commits even if that primary's starting position is not
+// [Timeline.Segments], it accepts the newest primary's commits even if that primary's starting position is not
 // recorded yet.
 //
 // A primary records that position through Raft before it writes, and Raft accepts the record only from the
 // newest primary. The commits are therefore valid even if they reach this node before the record does.
-func (l Line) effectiveSegments(db string) []Segment {
+func (l Timeline) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
 		return slices.Insert(segments, 0, Segment{Epoch: newest, To: math.MaxUint64})
@@ -136,7 +136,7 @@ func (l Line) effectiveSegments(db string) []Segment {
 // The OnLine method reports whether position p lies on the database's timeline. That is the case if no failover
 // has discarded the commit at p or the commits leading up to it, and its database was not deleted. The result is always true for the zero
 // position.
-func (l Line) OnLine(db string, p Position) bool {
+func (l Timeline) OnLine(db string, p Position) bool {
 	if l.IsDeleted(db, p) {
 		return false
 	}
@@ -155,7 +155,7 @@ func (l Line) OnLine(db string, p Position) bool {
 // trimmed reports whether p is older than the retained part of a database's timeline. Commands accept such a position.
 // Their proposer has checked it against its own history, of which other versions retain more, and all nodes must agree
 // on the outcome.
-func (l Line) trimmed(db string, p Position) bool {
+func (l Timeline) trimmed(db string, p Position) bool {
 	segments := l.Segments(db)
 	if len(segments) == 0 || p.IsZero() || l.IsDeleted(db, p) {
 		return false
@@ -172,7 +172,7 @@ type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 // Cut returns the position to which a node must truncate a database's log, in order to remove the commits that
 // failovers have discarded. The caller passes the log's end position, and a function that looks up earlier
 // positions. Cut returns the end position if the whole log is valid, and zero if none of it can be kept.
-func (l Line) Cut(db string, last Position, at Lookup) Position {
+func (l Timeline) Cut(db string, last Position, at Lookup) Position {
 	if l.IsDeleted(db, last) {
 		return Position{}
 	}

@@ -31,8 +31,8 @@ func term(epoch uint64, start Position) Term {
 //   - Epoch 4 also continues from TXID 10 of epoch 1, and its commits survive up to TXID 25.
 //   - Epoch 5 records no start position for the database.
 //   - Epoch 7, the current one, continues from TXID 25 of epoch 4.
-func history() Line {
-	return Line{Terms: []Term{
+func history() Timeline {
+	return Timeline{Terms: []Term{
 		term(1, Position{}), term(2, pos(1, 10)), term(4, pos(1, 10)),
 		{Epoch: 5, Node: "n2"}, term(7, pos(4, 25)),
 	}}
@@ -52,14 +52,14 @@ func TestSegments(t *testing.T) {
 	}
 	// The test history has one entry per primary. Segments must return the same result without the two oldest
 	// entries, because the third entry also records which commits of epoch 1 survived.
-	trimmed := Line{Terms: history().Terms[2:]}
+	trimmed := Timeline{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
 	// Extend the history with an epoch in which the database starts out empty. All commits of earlier epochs
 	// must then count as discarded.
-	again := Line{Terms: append(history().Terms, term(8, Position{}))}
+	again := Timeline{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("begun again: got  %v\nwant %v", got, want)
@@ -81,7 +81,7 @@ func TestOnLine(t *testing.T) {
 			t.Errorf("%v: %v", c.p, got)
 		}
 	}
-	if !history().OnLine("unknown", pos(9, 9)) || !(Line{}).OnLine("app", pos(9, 9)) {
+	if !history().OnLine("unknown", pos(9, 9)) || !(Timeline{}).OnLine("app", pos(9, 9)) {
 		t.Error("something is known against a database that no term has begun")
 	}
 }
@@ -139,7 +139,7 @@ func TestCut(t *testing.T) {
 // node ahead of that record, so the node must keep them anyway. A record from an older primary cannot still be
 // on its way. If it is missing, that primary's commits count as discarded.
 func TestNotBegunYet(t *testing.T) {
-	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
+	line := Timeline{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
 		{pos(8, 1), pos(8, 2)},    // a log whose first commit is from epoch 8
 		{pos(4, 25), pos(7, 200)}, // a log that ends before the newest epoch
@@ -169,12 +169,12 @@ func TestCutIsOnLine(t *testing.T) {
 			all = append(all, pos(epoch, txid), divergedPos(epoch, txid))
 		}
 	}
-	for _, line := range []Line{history(), {Terms: append(history().Terms, Term{Epoch: 8})}} {
+	for _, line := range []Timeline{history(), {Terms: append(history().Terms, Term{Epoch: 8})}} {
 		cutIsOnLine(t, line, all)
 	}
 }
 
-func cutIsOnLine(t *testing.T, line Line, all []Position) {
+func cutIsOnLine(t *testing.T, line Timeline, all []Position) {
 	t.Helper()
 	onLine := map[Position]bool{}
 	for _, p := range all {

@@ -22,7 +22,7 @@ type ResumeDatabase struct {
 // Resumable reports whether the primary of the given epoch may take over an existing database and add commits
 // after the given position. That position must be a commit from an earlier epoch, and must have survived all
 // failovers. The result is false if this primary's takeover of the database is already recorded.
-func (l Line) Resumable(db string, epoch uint64, from Position) bool {
+func (l Timeline) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
 }

@@ -17,7 +17,7 @@ import (
 // assertion. An anonymous interface has the name of its first method.
 //
 // A wrapper hides such methods without a compile error. So new code uses a function field in a configuration, or
-// capability.Find for a store.
+// store.FindCapability for a store.
 var optionalInterfaces = map[string][]string{
 	// Released programs implement these. Package node asserts at compile time that its own types do.
 	"cluster":                 {"DiskData"},
@@ -29,8 +29,8 @@ var optionalInterfaces = map[string][]string{
 	"internal/sys/rawio":      {"socket"},
 	"internal/core/archiving": {"Unwrap"},
 
-	"internal/sys/capability": {"Unwrap"},
-	"internal/sys/network":    {"Network"}, // a context's value
+	"archive/store":        {"Unwrap"},
+	"internal/sys/network": {"Network"}, // a context's value
 }
 
 func TestNoNewOptionalInterfaces(t *testing.T) {

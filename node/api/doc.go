@@ -20,7 +20,7 @@
 // public key. Clients on the same host authenticate the node by that digest ([LocalClient]), regardless of the
 // names in the certificate.
 //
-// The package stores no cluster state: it queries the [Backend] at the time of each request. It limits the
+// The package storeurl no cluster state: it queries the [Backend] at the time of each request. It limits the
 // resources that clients can hold: header and body sizes, time, and the number of waiting requests.
 //
 // A running node records its address in its data directory ([WriteEndpoint]), where the command line finds it

@@ -292,11 +292,11 @@ func writeError(w http.ResponseWriter, code int, text string) {
 // statusCodeOf returns the HTTP status code for a backend error.
 func statusCodeOf(err error) int {
 	switch {
-	case errors.Is(err, ErrNoPrimary), errors.Is(err, ErrNotServed), errors.Is(err, ErrFewCopies):
+	case errors.Is(err, ErrNoPrimary), errors.Is(err, ErrNotServed), errors.Is(err, ErrFewReplicas):
 		return http.StatusServiceUnavailable
 	case errors.Is(err, ErrNotPrimary):
 		return http.StatusMisdirectedRequest
-	case errors.Is(err, ErrLineLost):
+	case errors.Is(err, ErrCommitLost):
 		return http.StatusGone
 	case errors.Is(err, ErrUnknownDatabase), errors.Is(err, ErrUnknownNode):
 		return http.StatusNotFound

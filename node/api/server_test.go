@@ -193,7 +193,7 @@ func TestWait(t *testing.T) {
 	b := &fakeBackend{wait: func(ctx context.Context, db string, got walstream.Position) error {
 		switch {
 		case db == "gone":
-			return fmt.Errorf("wait for gone: %w", ErrLineLost)
+			return fmt.Errorf("wait for gone: %w", ErrCommitLost)
 		case db == "slow":
 			<-ctx.Done()
 			return fmt.Errorf("wait for slow: %w", ctx.Err())

@@ -196,7 +196,7 @@ type Database struct {
 	Progress *Progress `json:"progress,omitempty"`
 	// Changes is the status of the database's log of row changes on this node. It is omitted if the node has no
 	// such log.
-	Changes *ChangesList `json:"changes,omitempty"`
+	Changes *ChangeLog `json:"changes,omitempty"`
 }
 
 // Progress is the progress of seeding or repairing a replica.
@@ -302,7 +302,7 @@ type Archive struct {
 	// Places lists the destinations if the archive has more than one. In that case URL is the first
 	// destination's, State is the worst state among them, and each database's progress is that of the
 	// destination that is furthest ahead.
-	Places []ArchivePlace `json:"places,omitempty"`
+	Places []ArchiveDestination `json:"places,omitempty"`
 	// Vote is the status of the archive as a tiebreaking voter between two hosts. It is nil if that feature is
 	// neither configured nor possible for this cluster.
 	Vote *ArchiveVote `json:"vote,omitempty"`
@@ -345,8 +345,8 @@ type ArchiveVote struct {
 	Error   string `json:"error,omitempty"`
 }
 
-// ArchivePlace is the status of one destination of an archive that has several.
-type ArchivePlace struct {
+// ArchiveDestination is the status of one destination of an archive that has several.
+type ArchiveDestination struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
 	Databases []ArchiveDatabase `json:"databases"`

@@ -3,7 +3,7 @@ package apply
 import (
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // idleCheckpointDelay returns how much longer the checkpoint of an idle replica may wait, given the time of the last
@@ -22,5 +22,5 @@ func (r *Replica) idleCheckpointDelay(last time.Time) time.Duration {
 // expediteCheckpoint wakes Run, and exempts the next idle checkpoint from [Config.IdleCheckpointInterval].
 func (r *Replica) expediteCheckpoint() {
 	r.expedited.Store(true)
-	nudge.Send(r.kick)
+	notify.Signal(r.kick)
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -53,7 +53,7 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 		r.expediteCheckpoint() // the database file itself may still be damaged
 	}
 	r.setApplied(t.Post)
-	nudge.Send(r.kick)
+	notify.Signal(r.kick)
 	return nil
 }
 

@@ -72,7 +72,7 @@ type Capture struct {
 	mu struct {
 		sync.Mutex
 		pos   walstream.Position
-		place walstream.Place
+		place walstream.WALPosition
 		stats Stats
 	}
 }
@@ -125,7 +125,7 @@ func (c *Capture) Position() walstream.Position {
 }
 
 // Place returns the WAL location that corresponds to Position.
-func (c *Capture) Place() walstream.Place {
+func (c *Capture) Place() walstream.WALPosition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.place
@@ -420,7 +420,7 @@ func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, 
 	}
 }
 
-func pointOf(p walstream.Place) walPoint {
+func pointOf(p walstream.WALPosition) walPoint {
 	return walPoint{sqlitefile.Salt(p.Salt), p.Frame, sqlitefile.Cksum(p.FrameCk)}
 }
 

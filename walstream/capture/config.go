@@ -34,7 +34,7 @@ type Config struct {
 	Start walstream.Position
 	// The Place field is the location in the WAL from which [Capture.Resume] continues reading. It lies just
 	// after the commit that brought the database to the position Config.Start. It is zero if unknown.
-	Place walstream.Place
+	Place walstream.WALPosition
 	// FileAtStart, if not nil, reports whether the database file is unchanged since it had the content of Start and
 	// an empty WAL. If the WAL lacks Place, [Capture.Resume] then continues from the first frame. Resume calls it
 	// under its read lock, so the WAL cannot restart after the check.

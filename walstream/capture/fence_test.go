@@ -103,7 +103,7 @@ func liftedMarkCopied(t *testing.T, want int) {
 		t.Fatalf("the WAL has %d frames, %v", h.MaxFrame, err)
 	}
 	id := w.db.Identity()
-	place := walstream.Place{BootID: id.BootID, Device: id.Device, Inode: id.Inode, Salt: h.Salt, Frame: h.MaxFrame, FrameCk: h.Cksum}
+	place := walstream.WALPosition{BootID: id.BootID, Device: id.Device, Inode: id.Inode, Salt: h.Salt, Frame: h.MaxFrame, FrameCk: h.Cksum}
 	s, err := w.db.Snapshot(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)

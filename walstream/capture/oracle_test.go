@@ -32,7 +32,7 @@ type oracle struct {
 	size    int
 	pages   []byte
 	pos     walstream.Position
-	place   walstream.Place
+	place   walstream.WALPosition
 	txns    int
 	fail    func(t *walstream.Txn) error // if set, called first; an error rejects the transaction
 	changed chan struct{}                // closed and replaced each time a transaction is accepted
@@ -64,7 +64,7 @@ func (o *oracle) apply(t *walstream.Txn) error {
 	if t.Pre != o.pos {
 		return fmt.Errorf("begins at %s, not at %s", t.Pre, o.pos)
 	}
-	if t.Post.TXID <= t.Pre.TXID || t.Post.Epoch == 0 || t.Kind != walstream.KindPages || t.Place == (walstream.Place{}) {
+	if t.Post.TXID <= t.Pre.TXID || t.Post.Epoch == 0 || t.Kind != walstream.KindPages || t.Place == (walstream.WALPosition{}) {
 		return fmt.Errorf("header %+v", t.Header)
 	}
 	o.size = int(t.PageSize)

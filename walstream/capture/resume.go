@@ -35,7 +35,7 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 			if c.Position() != c.cfg.Start || !c.cfg.FileAtStart() {
 				return err
 			}
-			place = walstream.Place{Salt: h.Salt}
+			place = walstream.WALPosition{Salt: h.Salt}
 		}
 		c.at = pointOf(place)
 		if err := c.sampleLocked(ctx, h); err != nil {
@@ -182,13 +182,13 @@ func (c *Capture) acquireFirstReadLock(ctx context.Context,
 // checkContinuity verifies that no commit can have been missed since p, the WAL location at which reading
 // stopped. The current WAL, described by h, must still contain that location. If checkContinuity cannot prove
 // that, it returns a [*Discontinuity].
-func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) error {
+func checkContinuity(db *sqlitedb.DB, p walstream.WALPosition, h sqlitefile.IndexHeader) error {
 	id, was := db.Identity(), sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	no := func(format string, args ...any) error {
 		return &Discontinuity{What: fmt.Sprintf(format, args...), SameFile: was == id}
 	}
 	switch at := pointOf(p); {
-	case p == walstream.Place{}:
+	case p == walstream.WALPosition{}:
 		return no("no WAL offset was logged")
 	case !was.SameFile(id):
 		return no("the database is a different file: inode %d, not %d", id.Inode, p.Inode)
@@ -218,7 +218,7 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 //
 // If the location cannot be found in the WAL, the boolean result is false and all application commits in the
 // WAL are counted. That count may be too low, because a WAL restart may have discarded some.
-func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
+func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.WALPosition,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
 		// A fully checkpointed WAL can restart while we read it, which overwrites its frames. Retry if that
@@ -236,7 +236,7 @@ func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 // readTries limits the attempts to count the commits in a WAL, which may restart while it is being read.
 const readTries = 5
 
-func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
+func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.WALPosition,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {

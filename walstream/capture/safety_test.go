@@ -43,11 +43,11 @@ func (w *fixture) commitDuringNextShip() (second walstream.TXID) {
 }
 
 func TestResumeNeedsLastCapturedFrameInSameFile(t *testing.T) {
-	for name, change := range map[string]func(*walstream.Place){
-		"frame overwritten after a power failure": func(p *walstream.Place) { p.FrameCk[0]++ },
-		"frame lost in a power failure":           func(p *walstream.Place) { p.Frame += 100 },
-		"WAL restarted":                           func(p *walstream.Place) { p.Salt[0]++ },
-		"copy of the file and its WAL":            func(p *walstream.Place) { p.Inode++ },
+	for name, change := range map[string]func(*walstream.WALPosition){
+		"frame overwritten after a power failure": func(p *walstream.WALPosition) { p.FrameCk[0]++ },
+		"frame lost in a power failure":           func(p *walstream.WALPosition) { p.Frame += 100 },
+		"WAL restarted":                           func(p *walstream.WALPosition) { p.Salt[0]++ },
+		"copy of the file and its WAL":            func(p *walstream.WALPosition) { p.Inode++ },
 	} {
 		w := newSteppedFixture(t)
 		testenv.Must(w.t, w.c.Close())

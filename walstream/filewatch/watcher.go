@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/sys/inotify"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
@@ -251,7 +251,7 @@ func (w *Watcher) Watch(wal, db *os.File) *Target {
 }
 
 // Wake sends a value on C unless one is already pending.
-func (t *Target) Wake() { nudge.Send(t.C) }
+func (t *Target) Wake() { notify.Signal(t.C) }
 
 // Nap sleeps for d, which should be less than a millisecond, with nanosleep. A Go timer in an idle process
 // takes a full millisecond, which would dominate the replication lag. Nap returns false immediately if too many

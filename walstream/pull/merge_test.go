@@ -146,7 +146,7 @@ func TestMergeErrors(t *testing.T) {
 		want  error
 	}{
 		"an unwritten page differs": {damaged, after, ErrChecksum},
-		"another timeline":          {own, other, txlog.ErrNotOnLine},
+		"another timeline":          {own, other, txlog.ErrNotOnTimeline},
 		"before the log":            {own, walstream.Position{Epoch: 1}, txlog.ErrTruncated},
 		"nothing to merge":          {own, d.position, ErrPeer},
 	} {

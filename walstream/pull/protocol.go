@@ -86,7 +86,7 @@ const (
 	protocolVersion = 1
 )
 
-// Errors of the pull protocol. A server can also report [txlog.ErrTruncated], [txlog.ErrNotOnLine] and
+// Errors of the pull protocol. A server can also report [txlog.ErrTruncated], [txlog.ErrNotOnTimeline] and
 // [walstream.ErrVersion].
 var (
 	// ErrUnknownDatabase means that the node does not have the database, or has no content for it yet.
@@ -126,7 +126,7 @@ const maxErrorText = 512
 func codes() map[errorCode]error {
 	return map[errorCode]error{
 		codePeer: ErrPeer, codeUnknown: ErrUnknownDatabase,
-		codeTruncated: txlog.ErrTruncated, codeNotOnLine: txlog.ErrNotOnLine,
+		codeTruncated: txlog.ErrTruncated, codeNotOnLine: txlog.ErrNotOnTimeline,
 		codeVersion: walstream.ErrVersion, codeBusy: ErrBusy, codeExpired: ErrExpired, codeRefused: ErrRefused,
 	}
 }

@@ -151,7 +151,7 @@ func (s *Server) merge(ctx context.Context, l *link, q *sinceRequest) error {
 	case failed != nil:
 		return failed
 	case reached != v.End:
-		return fmt.Errorf("merge %s: the log was rewound from %v: %w", q.database, v.End, txlog.ErrNotOnLine)
+		return fmt.Errorf("merge %s: the log was rewound from %v: %w", q.database, v.End, txlog.ErrNotOnTimeline)
 	}
 	if err := l.send(framePages, batch); err != nil {
 		return err

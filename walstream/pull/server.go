@@ -26,7 +26,7 @@ type Log interface {
 	// Durable returns the position after the newest transaction that is synced to disk.
 	Durable(db string) walstream.Position
 	// Records iterates over the records of all transactions after a position, up to the current end of the log.
-	// It may yield txlog.ErrTruncated or txlog.ErrNotOnLine.
+	// It may yield txlog.ErrTruncated or txlog.ErrNotOnTimeline.
 	Records(db string, after walstream.Position) iter.Seq2[[]byte, error]
 	// Notify returns a channel that is closed at the next change to the log of db, such as an append. Deleting
 	// old log segments does not count as a change.

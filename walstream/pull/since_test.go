@@ -57,10 +57,10 @@ func TestSinceRangesAndErrors(t *testing.T) {
 		{"a part, following", Since{Database: "db", After: wiretest.At(1, 4), Until: wiretest.At(1, 6), Follow: true}, 5, 6, nil},
 		{"too old", Since{Database: "db", After: wiretest.At(1, 1)}, 0, 0, txlog.ErrTruncated},
 		{"too old, following", Since{Database: "db", After: wiretest.At(1, 1), Follow: true}, 0, 0, txlog.ErrTruncated},
-		{"beyond, following", Since{Database: "db", After: wiretest.At(1, 11), Follow: true}, 0, 0, txlog.ErrNotOnLine},
+		{"beyond, following", Since{Database: "db", After: wiretest.At(1, 11), Follow: true}, 0, 0, txlog.ErrNotOnTimeline},
 		{"from the beginning", Since{Database: "db"}, 0, 0, txlog.ErrTruncated},
-		{"beyond", Since{Database: "db", After: wiretest.At(1, 11)}, 0, 0, txlog.ErrNotOnLine},
-		{"another line", Since{Database: "db", After: wiretest.At(2, 5)}, 0, 0, txlog.ErrNotOnLine},
+		{"beyond", Since{Database: "db", After: wiretest.At(1, 11)}, 0, 0, txlog.ErrNotOnTimeline},
+		{"another line", Since{Database: "db", After: wiretest.At(2, 5)}, 0, 0, txlog.ErrNotOnTimeline},
 		{"another database", Since{Database: "bd", After: wiretest.At(1, 5)}, 0, 0, ErrUnknownDatabase},
 		{"no name", Since{Database: "../db", After: wiretest.At(1, 5)}, 0, 0, ErrRefused},
 	} {

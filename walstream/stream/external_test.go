@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
@@ -284,7 +284,7 @@ func TestPublishDoesNotWaitForReconnect(t *testing.T) {
 type stuckDialer struct{ entered, release chan struct{} }
 
 func (d stuckDialer) Dial(string, string) (net.Conn, error) {
-	nudge.Send(d.entered)
+	notify.Signal(d.entered)
 	<-d.release
 	return nil, net.ErrClosed
 }

@@ -28,8 +28,8 @@ var ErrMaxMsgSize = errors.New("the message exceeds the stream's size limit")
 // codeMaxMsgSize is JetStream's error code for [ErrMaxMsgSize].
 const codeMaxMsgSize jetstream.ErrorCode = 10054
 
-// Keeper publishes messages to JetStream streams on an external NATS server. It is safe for concurrent use.
-type Keeper struct {
+// JetStream publishes messages to JetStream streams on an external NATS server. It is safe for concurrent use.
+type JetStream struct {
 	ctx   context.Context // the connection is closed when this context is done
 	url   string
 	login Login
@@ -38,13 +38,13 @@ type Keeper struct {
 	js jetstream.JetStream // nil until first use; guarded by mu
 }
 
-// NewKeeper returns a Keeper that connects on first use. Its connections are closed when ctx is done.
-func NewKeeper(ctx context.Context, url string, login Login) *Keeper {
-	return &Keeper{ctx: ctx, url: url, login: login}
+// NewJetStream returns a Keeper that connects on first use. Its connections are closed when ctx is done.
+func NewJetStream(ctx context.Context, url string, login Login) *JetStream {
+	return &JetStream{ctx: ctx, url: url, login: login}
 }
 
 // connect returns the current connection, or dials a new one if it is not connected.
-func (k *Keeper) connect() (jetstream.JetStream, error) {
+func (k *JetStream) connect() (jetstream.JetStream, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.js != nil && k.js.Conn().IsConnected() {
@@ -65,7 +65,7 @@ func (k *Keeper) connect() (jetstream.JetStream, error) {
 
 // Most returns the maximum number of data bytes in one message: the NATS server's payload limit, less a reserve
 // for headers. It connects to the server if necessary.
-func (k *Keeper) Most() (int, error) {
+func (k *JetStream) Most() (int, error) {
 	js, err := k.connect()
 	if err != nil {
 		return 0, err
@@ -75,7 +75,7 @@ func (k *Keeper) Most() (int, error) {
 
 // Keep publishes a message and returns nil once a JetStream stream has acknowledged it. The stream discards the
 // message as a duplicate if it has recently seen the same id.
-func (k *Keeper) Keep(ctx context.Context, subject, id string, header map[string][]string, data []byte) error {
+func (k *JetStream) Keep(ctx context.Context, subject, id string, header map[string][]string, data []byte) error {
 	js, err := k.connect()
 	if err != nil {
 		return err

@@ -84,7 +84,7 @@ func encodeNotice(b []byte, kind MessageKind, h *walstream.Header) []byte {
 	start := len(b)
 	b = append(b, messageVersion, byte(kind))
 	clean := *h
-	clean.Place = walstream.Place{} // a location in this node's WAL is meaningless to the receiver
+	clean.Place = walstream.WALPosition{} // a location in this node's WAL is meaningless to the receiver
 	b = walstream.AppendHeader(b, &clean)
 	return binary.BigEndian.AppendUint32(b, wire.CRC(b[start:]))
 }

@@ -3,7 +3,7 @@ package stream
 import (
 	"sync"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // queue runs jobs in order, so that a caller does not wait for them. Each job holds a message in memory, and
@@ -43,7 +43,7 @@ func (q *queue) put(bytes int, run func()) bool {
 	q.mu.waiting = append(q.mu.waiting, job{bytes, run})
 	q.mu.bytes += bytes
 	q.mu.Unlock()
-	nudge.Send(q.wake)
+	notify.Signal(q.wake)
 	return true
 }
 
@@ -52,7 +52,7 @@ func (q *queue) close() {
 	q.mu.Lock()
 	q.mu.closed = true
 	q.mu.Unlock()
-	nudge.Send(q.wake)
+	notify.Signal(q.wake)
 	<-q.done
 }
 

@@ -145,7 +145,7 @@ func (l *Log) Base(h *walstream.Header) error {
 }
 
 // Void discards all transactions of db after the given position. It returns [ErrTruncated] if that position is
-// older than the log, and [ErrNotOnLine] if it is not in the database's history. Other databases are not
+// older than the log, and [ErrNotOnTimeline] if it is not in the database's history. Other databases are not
 // affected. The change is durable when Void returns.
 func (l *Log) Void(db string, after walstream.Position) error {
 	defer l.lockWriter(db).Unlock()

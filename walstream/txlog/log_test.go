@@ -216,7 +216,7 @@ func TestVoidUnderReaders(t *testing.T) {
 			}
 		}
 	}
-	if n != 6 || !errors.Is(last, ErrNotOnLine) {
+	if n != 6 || !errors.Is(last, ErrNotOnTimeline) {
 		t.Errorf("after %d: %v", n, last)
 	}
 	n = 0

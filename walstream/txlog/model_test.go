@@ -270,7 +270,7 @@ func (m *model) check(t *testing.T, name string) {
 	wrong := all[i]
 	wrong.Checksum ^= 2
 	for _, err := range m.log.Since(name, wrong) {
-		if !errors.Is(err, ErrNotOnLine) {
+		if !errors.Is(err, ErrNotOnTimeline) {
 			t.Errorf("%s: since %v: %v", name, wrong, err)
 		}
 	}

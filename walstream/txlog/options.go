@@ -52,9 +52,9 @@ var (
 	ErrGap = errors.New("transaction does not follow the last one in the log")
 	// ErrTruncated means that the requested position is older than the oldest one that the log still holds.
 	ErrTruncated = errors.New("position is older than the log")
-	// ErrNotOnLine means that the position is not in the database's history: the log never contained it, or
+	// ErrNotOnTimeline means that the position is not in the database's history: the log never contained it, or
 	// [Log.Void] has discarded it.
-	ErrNotOnLine = errors.New("position is not in the log")
+	ErrNotOnTimeline = errors.New("position is not in the log")
 	// ErrFailed means that an fsync has failed, or that the log could not clean up after a failed or abandoned
 	// write. The state on disk is unknown, so nothing can be appended until the log is reopened.
 	ErrFailed = errors.New("log has failed")

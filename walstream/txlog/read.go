@@ -18,13 +18,13 @@ import (
 // Large transactions are read lazily and are valid only during their iteration. Transactions that fit in one
 // log record may be retained.
 //
-// Rewinding the log with [Log.Void] during the loop is safe. The loop fails with [ErrNotOnLine] if the log is
+// Rewinding the log with [Log.Void] during the loop is safe. The loop fails with [ErrNotOnTimeline] if the log is
 // rewound to before the position that the loop has reached. Otherwise it continues, and also yields any
 // transactions that have replaced the discarded ones.
 //
 // The loop ends at the first error, such as:
 //   - [ErrTruncated]: the position is older than the log.
-//   - [ErrNotOnLine]: the position is not in the database's history.
+//   - [ErrNotOnTimeline]: the position is not in the database's history.
 //   - [CorruptError]: a log file is damaged.
 //   - [ErrClosed]: the log is closed.
 func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
@@ -60,7 +60,7 @@ func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, err
 
 // Written returns the sorted numbers of the pages written between two positions of db. If the positions are
 // equal, it returns nil without checking the log. Otherwise it returns the same errors as [Log.Since], and also
-// [ErrNotOnLine] if the log does not contain the end position.
+// [ErrNotOnTimeline] if the log does not contain the end position.
 func (l *Log) Written(db string, after, until walstream.Position) (pages []uint32, err error) {
 	reached := after
 	if after == until {
@@ -80,7 +80,7 @@ func (l *Log) Written(db string, after, until walstream.Position) (pages []uint3
 		return reached.Compare(until) < 0
 	})
 	if err == nil && reached != until {
-		err = fmt.Errorf("read log of %s up to %v: %w", db, until, ErrNotOnLine)
+		err = fmt.Errorf("read log of %s up to %v: %w", db, until, ErrNotOnTimeline)
 	}
 	slices.Sort(pages)
 	return slices.Compact(pages), err
@@ -231,13 +231,13 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	case st == nil && after.IsZero(), st != nil && after == st.Last.Post:
 		return nil, nil
 	case st == nil || after.Compare(st.Last.Post) >= 0:
-		return nil, ErrNotOnLine
+		return nil, ErrNotOnTimeline
 	case after.Compare(st.Base.Post) < 0:
 		return nil, fmt.Errorf("%w: it begins after %v", ErrTruncated, st.Base.Post)
 	}
 	from, ok := l.mu.index.Anchor(db, after, false)
 	if !ok {
-		return nil, ErrNotOnLine
+		return nil, ErrNotOnTimeline
 	}
 	return l.newViewLocked(st, from), nil
 }
@@ -259,7 +259,7 @@ func (v *view) walk(after walstream.Position,
 		case errors.Is(err, io.EOF) && found:
 			return after, false, nil
 		case errors.Is(err, io.EOF):
-			return after, false, ErrNotOnLine
+			return after, false, ErrNotOnTimeline
 		case err != nil:
 			return after, false, err
 		case e.header.Kind == walstream.KindBase:
@@ -267,7 +267,7 @@ func (v *view) walk(after walstream.Position,
 		case e.header.Pre != after && found:
 			return after, false, corrupt(e.start, fmt.Errorf("%w: transaction begins at %v", walstream.ErrCorrupt, e.header.Pre))
 		case e.header.Pre != after && e.header.Pre.Compare(after) >= 0:
-			return after, false, ErrNotOnLine
+			return after, false, ErrNotOnTimeline
 		case e.header.Pre != after:
 			continue
 		}
@@ -300,20 +300,20 @@ func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, erro
 	return &format.Void{Database: db, From: from, Last: last}, nil
 }
 
-// headerAt returns the header of the transaction that ends at pos, or [ErrNotOnLine] if pos is not in the log.
+// headerAt returns the header of the transaction that ends at pos, or [ErrNotOnTimeline] if pos is not in the log.
 // For the log's starting position, the header may be unknown and is then zero.
 func (l *Log) headerAt(db string, pos walstream.Position) (walstream.Header, error) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)
 	if st == nil {
 		l.mu.Unlock()
-		return walstream.Header{}, ErrNotOnLine
+		return walstream.Header{}, ErrNotOnTimeline
 	}
 	from, ok := l.mu.index.Anchor(db, pos, true)
 	if base := st.Base; base.Post == pos || !ok {
 		l.mu.Unlock()
 		if base.Post != pos {
-			return walstream.Header{}, ErrNotOnLine
+			return walstream.Header{}, ErrNotOnTimeline
 		}
 		if base.Kind == 0 {
 			return walstream.Header{}, nil
@@ -327,7 +327,7 @@ func (l *Log) headerAt(db string, pos walstream.Position) (walstream.Header, err
 		e, err := v.asm.next()
 		switch {
 		case errors.Is(err, io.EOF):
-			return walstream.Header{}, ErrNotOnLine
+			return walstream.Header{}, ErrNotOnTimeline
 		case err != nil:
 			return walstream.Header{}, err
 		case e.header.Post == pos:

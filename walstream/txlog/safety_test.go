@@ -270,7 +270,7 @@ func TestWrittenRejectsEndOutsideLog(t *testing.T) {
 	diverged.Checksum++
 	future.TXID++
 	for _, until := range []walstream.Position{diverged, future} {
-		if pages, err := m.Written("a", all[0].Post, until); !errors.Is(err, ErrNotOnLine) {
+		if pages, err := m.Written("a", all[0].Post, until); !errors.Is(err, ErrNotOnTimeline) {
 			t.Errorf("up to %s: pages %v, %v", until, pages, err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
 
@@ -35,7 +35,7 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 	r := l.mu.round
 	l.mu.Unlock()
-	nudge.Send(l.wakeSyncer)
+	notify.Signal(l.wakeSyncer)
 	select {
 	case <-r.done:
 		return r.err

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/space"
 	"github.com/lsnode/lsnode/walstream/txlog/internal/format"
 )
@@ -125,7 +125,7 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	// Allocate a new slice, because other goroutines may still use the old one.
 	l.mu.segs = append(slices.Clip(l.mu.segs), s)
 	l.mu.Unlock()
-	nudge.Send(l.wakeSyncer)
+	notify.Signal(l.wakeSyncer)
 	return s, nil
 }
 

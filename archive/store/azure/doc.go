@@ -1,8 +1,8 @@
 // Package azure stores objects in an Azure Blob Storage container.
 //
 //	Put, Replace ─▶ Put Blob, or blocks ─┐ If-None-Match: * / If-Match: ETag
-//	Get ─▶ exchange.Reader ──────────────┤
-//	List, Stat, Delete ──────────────────┴─▶ SDK: signs, retries ─▶ exchange.Client:
+//	Get ─▶ httpstore.Reader ──────────────┤
+//	List, Stat, Delete ──────────────────┴─▶ SDK: signs, retries ─▶ httpstore.Client:
 //	                                          counts requests, aborts stalled ones
 //
 // Invariants:

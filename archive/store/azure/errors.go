@@ -13,9 +13,8 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // responseError formats a service error on one line. The SDK's own message takes about twenty lines.
@@ -79,7 +78,7 @@ func (s *Store) classify(err error) error {
 	case bloberror.BlobImmutableDueToPolicy, blobImmutableDueToLegalHold:
 		return fmt.Errorf("%w: %w", store.ErrDenied, err)
 	case bloberror.BlobArchived:
-		return fmt.Errorf("%w: %w", coldstorage.ErrOffline, err)
+		return fmt.Errorf("%w: %w", store.ErrOffline, err)
 	default:
 		if hint := deniedHints[c]; hint != "" {
 			return fmt.Errorf("%w: %s: %w", store.ErrDenied, hint, err)
@@ -91,7 +90,7 @@ func (s *Store) classify(err error) error {
 	case http.StatusNotFound:
 		return fmt.Errorf("%w: %w", store.ErrNotFound, err)
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		return &store.BusyError{After: exchange.RetryAfter(response.RawResponse.Header), Err: err}
+		return &store.BusyError{After: httpstore.RetryAfter(response.RawResponse.Header), Err: err}
 	}
 	if parts.OutageStatus(response.StatusCode) {
 		return parts.OutageError{Err: err}

@@ -14,7 +14,6 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/azure"
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // interceptor sees each request before the fake server, and returns true if it has handled the request.
@@ -79,7 +78,7 @@ func TestErrorClasses(t *testing.T) {
 		{409, "BlobImmutableDueToPolicy", store.ErrDenied, 1, ""},
 		{404, "ContainerNotFound", store.ErrNoBucket, 1, azuretest.Container},
 		{412, "LeaseIdMissing", nil, 1, "LeaseIdMissing"},
-		{409, "BlobArchived", coldstorage.ErrOffline, 1, "BlobArchived"},
+		{409, "BlobArchived", store.ErrOffline, 1, "BlobArchived"},
 	} {
 		t.Run(tt.code, func(t *testing.T) {
 			var requests atomic.Int64
@@ -96,7 +95,7 @@ func TestErrorClasses(t *testing.T) {
 					t.Errorf("%s: %v", what, err)
 				}
 				for _, sentinel := range []error{store.ErrNotFound, store.ErrExists, store.ErrChanged, store.ErrDenied, store.ErrNoBucket,
-					coldstorage.ErrOffline} {
+					store.ErrOffline} {
 					if errors.Is(err, sentinel) != (sentinel == tt.is) {
 						t.Errorf("%s: %v; want %v", what, err, tt.is)
 					}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 )
 
 // List uses the startFrom query parameter to skip unwanted keys once it has seen that the service supports it.
@@ -47,7 +47,7 @@ func TestListAfter(t *testing.T) {
 			}
 			s := open(t, o)
 			key := func(i int) string { return fmt.Sprintf("app/0000/%04d", i) }
-			if err := exchange.Each(t.Context(), 300, func(ctx context.Context, i int) error {
+			if err := httpstore.Each(t.Context(), 300, func(ctx context.Context, i int) error {
 				return s.Put(ctx, key(i), store.Bytes(nil), nil)
 			}); err != nil {
 				t.Fatal(err)

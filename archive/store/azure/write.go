@@ -16,7 +16,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
 )
 
@@ -33,7 +33,7 @@ func ifVersion(version string) *blob.AccessConditions {
 // section returns a reader for n bytes of body at the given offset, and their MD5 checksum for the service
 // to verify.
 func section(body store.Body, from, n int64) (io.ReadSeekCloser, blob.TransferValidationType, error) {
-	sum, err := exchange.MD5(body, from, n)
+	sum, err := httpstore.MD5(body, from, n)
 	return streaming.NopCloser(io.NewSectionReader(body, from, n)), blob.TransferValidationTypeMD5(sum), err
 }
 
@@ -129,7 +129,7 @@ func (s *Store) Delete(ctx context.Context, keys ...string) error {
 		return err
 	}
 	snapshots := blob.DeleteSnapshotsOptionTypeInclude
-	return exchange.Each(ctx, len(keys), func(ctx context.Context, i int) error {
+	return httpstore.Each(ctx, len(keys), func(ctx context.Context, i int) error {
 		_, err := s.client.NewBlobClient(s.name(keys[i])).Delete(ctx, &blob.DeleteOptions{DeleteSnapshots: &snapshots})
 		if err = s.classify(err); err != nil && !errors.Is(err, store.ErrNotFound) {
 			return fmt.Errorf("delete %s: %w", keys[i], err)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 var _ store.Store = (*Store)(nil)
@@ -51,13 +51,13 @@ func (s *Store) openRoot(key string) (*os.Root, error) {
 	anchored := s.anchor != "" && key != s.anchor
 	root, err := os.OpenRoot(s.path)
 	if err != nil || !anchored {
-		if anchored && files.Absent(err) {
+		if anchored && filelayout.Absent(err) {
 			return nil, store.ErrNotMounted
 		}
 		return root, err
 	}
 	if _, err := root.Lstat(s.anchor); err != nil {
-		if files.Absent(err) {
+		if filelayout.Absent(err) {
 			err = store.ErrNotMounted
 		}
 		return nil, errors.Join(err, root.Close())
@@ -177,7 +177,7 @@ type reader struct {
 
 // classify maps file system errors to [store.ErrNotFound] and [store.ErrDenied].
 func classify(err error) error {
-	if files.Absent(err) {
+	if filelayout.Absent(err) {
 		return store.ErrNotFound
 	}
 	if errors.Is(err, fs.ErrPermission) {
@@ -188,8 +188,8 @@ func classify(err error) error {
 
 // Internal subdirectories of the store.
 const (
-	tempDir = files.Private + "/tmp"  // files being written
-	lockDir = files.Private + "/lock" // holds one lock file per top-level name, such as "a" for the key "a/b/c"
+	tempDir = filelayout.Private + "/tmp"  // files being written
+	lockDir = filelayout.Private + "/lock" // holds one lock file per top-level name, such as "a" for the key "a/b/c"
 )
 
 func parent(key string) string { return path.Dir(key) }

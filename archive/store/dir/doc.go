@@ -1,6 +1,6 @@
 // Package dir stores objects as files under a directory, which may be on a file system shared by several hosts.
 //
-//	DIR/a/b/c, a/b/c~meta  an object and its metadata; see package files
+//	DIR/a/b/c, a/b/c~meta  an object and its metadata; see package filelayout
 //	DIR/~lsnode/tmp/…      files being written
 //	DIR/~lsnode/lock/a     locked (flock) while adding or removing files under "a"
 //

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/store/internal/checkkey"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 )
@@ -26,7 +26,7 @@ func sweep(root *os.Root) error {
 		return err
 	}
 	for _, e := range entries {
-		if !files.Abandoned(e.Name()) {
+		if !filelayout.Abandoned(e.Name()) {
 			continue
 		}
 		if err := root.Remove(path.Join(tempDir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -43,8 +43,8 @@ func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, er
 	// A key without a slash normally gets its own lock file, which is never removed. The store's self-test,
 	// store.Check, uses a new key on every run. Give all those keys one lock file, so that lock files do not
 	// pile up.
-	if !nested && strings.HasPrefix(first, checkkey.Prefix) {
-		first = strings.TrimSuffix(checkkey.Prefix, "-")
+	if !nested && strings.HasPrefix(first, store.CheckKeyPrefix) {
+		first = strings.TrimSuffix(store.CheckKeyPrefix, "-")
 	}
 	f, err := w.root.OpenFile(path.Join(lockDir, first), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 // List implements [store.Store]. On common local Linux file systems, a cache makes it cheap to list the last
@@ -25,12 +25,12 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 		}
 		defer func() { err = errors.Join(err, root.Close()) }()
 		read := func(dir, from string) ([]fs.DirEntry, error) { return s.readDir(root, dir, from) }
-		return files.ListFrom(ctx, read, prefix, after, delimited, yield)
+		return filelayout.ListFrom(ctx, read, prefix, after, delimited, yield)
 	})
 }
 
 // readDir returns the entries of dir that a listing may need. The from argument is the name at which the
-// listing starts; see [files.Wanted]. A missing directory is treated as empty.
+// listing starts; see [filelayout.Wanted]. A missing directory is treated as empty.
 func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err error) {
 	f, err := root.Open(dir)
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err e
 		info, err := inside.Lstat(name)
 		if err == nil {
 			entries = append(entries, fs.FileInfoToDirEntry(info))
-		} else if !files.Absent(err) {
+		} else if !filelayout.Absent(err) {
 			return nil, classify(err)
 		}
 	}
@@ -60,20 +60,20 @@ func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err e
 
 // classifyUnlessAbsent is like classify, but returns nil if err means that a file does not exist.
 func classifyUnlessAbsent(err error) error {
-	if files.Absent(err) {
+	if filelayout.Absent(err) {
 		return nil
 	}
 	return classify(err)
 }
 
 // scan reads the directory f and returns the names that a listing may need. The from argument is the name at
-// which the listing starts; see [files.Wanted]. The total counts all entries, including the omitted ones.
+// which the listing starts; see [filelayout.Wanted]. The total counts all entries, including the omitted ones.
 func scan(f *os.File, from string) (names []string, total int, err error) {
 	for {
 		batch, err := f.Readdirnames(1024)
 		total += len(batch)
 		for _, name := range batch {
-			if files.Wanted(name, from) {
+			if filelayout.Wanted(name, from) {
 				names = append(names, name)
 			}
 		}

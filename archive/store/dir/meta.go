@@ -8,14 +8,14 @@ import (
 	"os"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // readMeta reads an object's metadata. It returns nil if there is no metadata file, as with objects written
 // by Litestream.
 func readMeta(root *os.Root, key string) (_ store.Meta, err error) {
-	f, err := root.Open(files.MetaName(key))
+	f, err := root.Open(filelayout.MetaName(key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -23,13 +23,13 @@ func readMeta(root *os.Root, key string) (_ store.Meta, err error) {
 		return nil, classify(err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	b, err := io.ReadAll(io.LimitReader(f, files.MaxMeta))
+	b, err := io.ReadAll(io.LimitReader(f, filelayout.MaxMeta))
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", files.MetaName(key), err)
+		return nil, fmt.Errorf("read %s: %w", filelayout.MetaName(key), err)
 	}
-	meta, err := files.DecodeMeta(b)
+	meta, err := filelayout.DecodeMeta(b)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", files.MetaName(key), err)
+		return nil, fmt.Errorf("read %s: %w", filelayout.MetaName(key), err)
 	}
 	return meta, nil
 }

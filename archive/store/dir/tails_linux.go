@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 	"github.com/lsnode/lsnode/internal/sys/inotify"
 )
 
@@ -41,7 +41,7 @@ type tail struct {
 
 // The names method returns the entry names of the open directory f, from a cache if possible. It omits metadata
 // files. The last argument is a lower bound: names that sort before it are omitted too, apart from the
-// exceptions in [files.Wanted].
+// exceptions in [filelayout.Wanted].
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -49,7 +49,7 @@ func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 		}
 	}
 	names, total, err := scan(f, from)
-	if total >= files.LargeDir && from != "" && len(names) < maxTailNames && reportsAllChanges(f) {
+	if total >= filelayout.LargeDir && from != "" && len(names) < maxTailNames && reportsAllChanges(f) {
 		t.markLarge(dir)
 	}
 	return names, err
@@ -89,7 +89,7 @@ func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, 
 		return nil, false, nil
 	}
 	if c := t.byWatch[watch]; c != nil && c.from <= from {
-		unwanted := func(name string) bool { return !files.Wanted(name, from) }
+		unwanted := func(name string) bool { return !filelayout.Wanted(name, from) }
 		if len(c.names) > maxTailNames/2 {
 			c.from = from
 			maps.DeleteFunc(c.names, func(name string, _ bool) bool { return unwanted(name) })
@@ -116,7 +116,7 @@ func (t *tails) apply(watch int, mask uint32, name string) {
 		delete(t.byWatch, watch)
 	case mask&(unix.IN_DELETE|unix.IN_MOVED_FROM) != 0:
 		delete(c.names, name)
-	case files.Wanted(name, c.from):
+	case filelayout.Wanted(name, c.from):
 		c.names[name] = true
 	}
 }

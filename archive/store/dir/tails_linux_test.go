@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -19,7 +19,7 @@ func TestTails(t *testing.T) {
 	dir, empty := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "empty")
 	add := func(name string) { testenv.Must(t, os.Link(empty, filepath.Join(dir, name))) }
 	testenv.Must(t, errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(empty, nil, 0o600)))
-	for i := range files.LargeDir {
+	for i := range filelayout.LargeDir {
 		add(fmt.Sprintf("a%04d", i))
 	}
 	var cache tails

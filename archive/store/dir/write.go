@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 // Put implements [store.Store]. It takes these steps, and holds a file lock against other writers during the
@@ -46,7 +46,7 @@ func (s *Store) put(ctx context.Context, key string, body store.Body, meta store
 	if _, err := w.root.Lstat(key); err == nil {
 		return store.ErrExists
 	}
-	content, err := w.writeTemp(ctx, body, files.ModTime(meta, time.Now()))
+	content, err := w.writeTemp(ctx, body, filelayout.ModTime(meta, time.Now()))
 	if err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (w *writeOp) close() error {
 
 // writeTemp writes body to a synced temporary file with the given modification time and returns its name.
 func (w *writeOp) writeTemp(ctx context.Context, body store.Body, at time.Time) (name string, err error) {
-	name = path.Join(tempDir, files.TempName())
+	name = path.Join(tempDir, filelayout.TempName())
 	f, err := w.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", classify(err)
@@ -237,7 +237,7 @@ func (w *writeOp) writeTempMeta(ctx context.Context, meta store.Meta) (name stri
 	if len(meta) == 0 {
 		return "", nil
 	}
-	encoded, err := files.EncodeMeta(meta)
+	encoded, err := filelayout.EncodeMeta(meta)
 	if err != nil {
 		return "", err
 	}
@@ -248,9 +248,9 @@ func (w *writeOp) writeTempMeta(ctx context.Context, meta store.Meta) (name stri
 // If it is "", installMeta removes any existing metadata instead.
 func (w *writeOp) installMeta(key, name string) error {
 	if name != "" {
-		return w.install(name, files.MetaName(key), false)
+		return w.install(name, filelayout.MetaName(key), false)
 	}
-	err := w.root.Remove(files.MetaName(key))
+	err := w.root.Remove(filelayout.MetaName(key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -290,9 +290,9 @@ func (w *writeOp) delete(ctx context.Context, key string) (err error) {
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
 	removed := false
-	for _, name := range []string{key, files.MetaName(key)} {
+	for _, name := range []string{key, filelayout.MetaName(key)} {
 		info, err := w.root.Lstat(name)
-		if files.Absent(err) || err == nil && info.IsDir() {
+		if filelayout.Absent(err) || err == nil && info.IsDir() {
 			continue
 		}
 		if err := cmp.Or(err, w.root.Remove(name)); err != nil {

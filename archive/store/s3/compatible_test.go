@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // A delimited listing that starts after "a/" does not include "a/", even if the server returns that prefix.
@@ -137,7 +136,7 @@ func TestForbiddenNamesItsCause(t *testing.T) {
 		defer fake.Close()
 		_, _, err := open(t, options(fake.URL)).Get(t.Context(), "a", 0, -1)
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, store.ErrDenied) != (code == "AccessDenied") ||
-			errors.Is(err, coldstorage.ErrOffline) != (code == "InvalidObjectState") {
+			errors.Is(err, store.ErrOffline) != (code == "InvalidObjectState") {
 			t.Errorf("%s: %v", code, err)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 )
 
 // maxDeleteBatch is the maximum number of objects deleted by one request.
@@ -31,7 +31,7 @@ func (s *Store) Delete(ctx context.Context, keys ...string) error {
 	for batch := range slices.Chunk(keys, maxDeleteBatch) {
 		err := s.deleteMany(ctx, batch)
 		if batchDeleteUnsupported(err) {
-			err = exchange.Each(ctx, len(batch), func(ctx context.Context, i int) error { return s.deleteOne(ctx, batch[i]) })
+			err = httpstore.Each(ctx, len(batch), func(ctx context.Context, i int) error { return s.deleteOne(ctx, batch[i]) })
 		}
 		if err != nil {
 			return fmt.Errorf("delete %d objects: %w", len(batch), err)

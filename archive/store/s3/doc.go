@@ -2,7 +2,7 @@
 //
 //	Put, Replace ─▶ PutObject, or parts ─┐ If-None-Match: * / If-Match: ETag
 //	Get ─▶ reader, resumed by range ─────┤
-//	List, Stat, Delete ──────────────────┴─▶ SDK: signs, retries ─▶ exchange.Client:
+//	List, Stat, Delete ──────────────────┴─▶ SDK: signs, retries ─▶ httpstore.Client:
 //	                                          counts requests, aborts stalled ones
 //
 // Invariants:

@@ -11,12 +11,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 )
 
 // Stat implements [store.Store].
 func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
-	return exchange.Stat(ctx, key, s.head)
+	return httpstore.Stat(ctx, key, s.head)
 }
 
 func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
@@ -46,17 +46,17 @@ func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
 
 // Get implements [store.Store].
 func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
-	return exchange.Get(ctx, key, offset, length, s.getRange,
-		exchange.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
+	return httpstore.Get(ctx, key, offset, length, s.getRange,
+		httpstore.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
 }
 
-// getRange fetches a byte range of an object. It implements [exchange.Ask].
-func (s *Store) getRange(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
+// getRange fetches a byte range of an object. It implements [httpstore.Ask].
+func (s *Store) getRange(ctx context.Context, key string, from, to int64) (httpstore.Part, error) {
 	in := &s3.GetObjectInput{Bucket: s.bucket(), Key: s.name(key)}
 	switch {
 	case from == to: // HTTP cannot request an empty range, so fetch only the object's attributes.
 		o, err := s.head(ctx, key)
-		return exchange.Part{Object: o}, err
+		return httpstore.Part{Object: o}, err
 	case to >= 0:
 		in.Range = aws.String(fmt.Sprintf("bytes=%d-%d", from, to-1))
 	case from > 0:
@@ -65,16 +65,16 @@ func (s *Store) getRange(ctx context.Context, key string, from, to int64) (excha
 	out, err := s.client.GetObject(ctx, in)
 	if status(err) == http.StatusRequestedRangeNotSatisfiable {
 		o, err := s.head(ctx, key)
-		return exchange.Part{Object: o}, err
+		return httpstore.Part{Object: o}, err
 	}
 	if err != nil {
-		return exchange.Part{}, s.classify(err)
+		return httpstore.Part{}, s.classify(err)
 	}
-	size, err := exchange.SizeOf(aws.ToString(out.ContentRange), aws.ToInt64(out.ContentLength), from)
+	size, err := httpstore.SizeOf(aws.ToString(out.ContentRange), aws.ToInt64(out.ContentLength), from)
 	if err != nil {
-		return exchange.Part{}, errors.Join(err, out.Body.Close())
+		return httpstore.Part{}, errors.Join(err, out.Body.Close())
 	}
-	return exchange.Part{Body: out.Body, Object: store.Object{
+	return httpstore.Part{Body: out.Body, Object: store.Object{
 		Key: key, Size: size, Modified: aws.ToTime(out.LastModified), Version: aws.ToString(out.ETag), Meta: out.Metadata,
 	}}, nil
 }

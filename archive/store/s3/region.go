@@ -15,7 +15,7 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"github.com/lsnode/lsnode/internal/sys/s3region"
+	"github.com/lsnode/lsnode/archive/store"
 )
 
 // region holds the region that a Store's requests are addressed to and signed for. If the user has named none, it
@@ -118,7 +118,7 @@ func namedRegion(err error) string {
 	return regionName.FindString(name)
 }
 
-// explainRegion returns an [*s3region.Error] if the response that caused err names another region, and otherwise err.
+// explainRegion returns an [*store.RegionError] if the response that caused err names another region, and otherwise err.
 func (s *Store) explainRegion(err error) error {
 	named, used := namedRegion(err), s.region.current()
 	if named == "" || named == used {
@@ -127,5 +127,5 @@ func (s *Store) explainRegion(err error) error {
 	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && status(err) != http.StatusBadRequest {
 		err = response // without the general advice for redirects
 	}
-	return &s3region.Error{Bucket: s.options.Bucket, Region: named, Used: used, Err: err}
+	return &store.RegionError{Bucket: s.options.Bucket, Region: named, Used: used, Err: err}
 }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/s3"
-	"github.com/lsnode/lsnode/internal/sys/s3region"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -119,7 +118,7 @@ func TestNamedRegionIsKept(t *testing.T) {
 			clearRegion(t)
 			s := newRegionalBucket(t, regionRejections["redirect"]).open(t, name(t))
 			err := s.Put(t.Context(), "key", store.Bytes(nil), nil)
-			if _, ok := errors.AsType[*s3region.Error](err); !ok {
+			if _, ok := errors.AsType[*store.RegionError](err); !ok {
 				t.Errorf("Put() = %v, want an error that names the bucket's region", err)
 			}
 		})

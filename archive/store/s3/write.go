@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 )
 
 // anyETag is the If-None-Match value that requires the object not to exist.
@@ -30,7 +30,7 @@ func (s *Store) condition(etag string) *string {
 // contentMD5 returns the Content-MD5 header for n bytes of body at the given offset. Buckets with Object
 // Lock require a checksum, and MD5 is the most widely supported one.
 func contentMD5(body io.ReaderAt, from, n int64) (*string, error) {
-	sum, err := exchange.MD5(body, from, n)
+	sum, err := httpstore.MD5(body, from, n)
 	return aws.String(base64.StdEncoding.EncodeToString(sum)), err
 }
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 const (
-	private  = files.Private + "/sftp"
+	private  = filelayout.Private + "/sftp"
 	newDir   = private + "/new"   // Staging directories of writes in progress.
 	claimDir = private + "/claim" // Lock directories of the objects being changed.
 	// These limits make a write fail instead of looping forever on a server that does not support the locking
@@ -45,7 +45,7 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 			errors.New("the SFTP server does not support posix-rename@openssh.com, which safe writes require; " +
 				"OpenSSH supports it unless it is configured as read-only")
 	}
-	k := &claim{store: s, session: c, id: files.TempName()}
+	k := &claim{store: s, session: c, id: filelayout.TempName()}
 	k.outer = s.path(path.Join(newDir, k.id))
 	k.dir = path.Join(k.outer, k.id)
 	err := c.Mkdir(k.outer)
@@ -131,7 +131,7 @@ func (k *claim) acquire(ctx context.Context, key string) error {
 // holder returns the ID of the writer that holds the given lock directory, or "" if there is none.
 func (c *session) holder(at string) (string, error) {
 	infos, err := c.list(at)
-	if files.Absent(err) {
+	if filelayout.Absent(err) {
 		return "", nil
 	}
 	if err != nil {
@@ -191,10 +191,10 @@ func (s *Store) sweepOld(c *session) {
 		}
 		for _, outer := range outers {
 			dir := path.Join(s.path(top), outer.Name())
-			if id, err := c.holder(dir); err == nil && files.Abandoned(id) {
+			if id, err := c.holder(dir); err == nil && filelayout.Abandoned(id) {
 				c.discard(path.Join(dir, id))
 			}
-			if top == claimDir || files.Abandoned(outer.Name()) {
+			if top == claimDir || filelayout.Abandoned(outer.Name()) {
 				// RemoveDirectory removes only an empty directory, so it fails harmlessly if a writer has files
 				// in this one.
 				_ = c.RemoveDirectory(dir)

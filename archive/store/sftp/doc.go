@@ -8,7 +8,7 @@
 //	Get, Stat, List ───────────────┴─▶ withRetry ─▶ session: one SSH connection,
 //	                                                many concurrent requests
 //
-// The directory layout is that of package files, so package dir, Litestream and ordinary file tools can read
+// The directory layout is that of package filelayout, so package dir, Litestream and ordinary file tools can read
 // it. Writers use two more kinds of directories. Below, ID identifies one write attempt, and KEY is a hash of
 // the object's key.
 //

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 // errDirKeepsVanishing reports that other writers repeatedly removed the object's directory.
@@ -40,7 +40,7 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 		return err
 	}
 	defer in.close()
-	name, meta := k.store.path(key), k.store.path(files.MetaName(key))
+	name, meta := k.store.path(key), k.store.path(filelayout.MetaName(key))
 	if hasMeta {
 		if err := k.session.PosixRename(k.path(newMeta), meta); err != nil {
 			return fmt.Errorf("rename %s to %s: %w", k.path(newMeta), meta, err)

@@ -7,7 +7,7 @@ import (
 	"iter"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 // List implements [store.Store]. SFTP cannot read part of a directory, so List normally reads each directory
@@ -27,17 +27,17 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			return nil
 		}
 		read := func(dir, from string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir, from) }
-		return s.classify(files.ListFrom(ctx, read, prefix, after, delimited, yield))
+		return s.classify(filelayout.ListFrom(ctx, read, prefix, after, delimited, yield))
 	})
 }
 
-// readDir returns the entries of dir that a listing needs; see [files.Wanted]. A missing directory is treated
+// readDir returns the entries of dir that a listing needs; see [filelayout.Wanted]. A missing directory is treated
 // as empty, unless the server's disk turns out to be unmounted, which is an error. [Options.Anchor] explains
 // how that is detected.
 func (s *Store) readDir(ctx context.Context, dir, from string) ([]fs.DirEntry, error) {
 	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := s.tails.read(c, s.path(dir), from)
-		if files.Absent(err) {
+		if filelayout.Absent(err) {
 			return nil, s.checkAnchor(c, "")
 		}
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/internal/probe"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 // maxConcurrentProbes limits the concurrent requests that check whether guessed file names exist.
@@ -24,7 +24,7 @@ func (s *Store) probeTail(ctx context.Context, prefix string) (found []store.Obj
 		return nil, false, nil
 	}
 	found, ok, err = tail.Find(probedDir{ctx, s, prefix}, s.tails.size(s.path(prefix)))
-	if files.Absent(err) {
+	if filelayout.Absent(err) {
 		return nil, false, nil
 	}
 	return found, ok, err
@@ -58,7 +58,7 @@ func (d probedDir) Existing(keys []string) ([]store.Object, error) {
 		for i, key := range keys {
 			all.Go(func() error {
 				info, err := c.Lstat(d.store.path(key))
-				if files.Absent(err) {
+				if filelayout.Absent(err) {
 					return nil
 				}
 				if err == nil && info.Mode().IsRegular() {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 const (
@@ -106,7 +106,7 @@ func (s *Store) open(c *session, key string) (*file, error) {
 // concurrent write may have made the two mismatch. The caller must close a non-nil file even if there is an
 // error.
 func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err error) {
-	before, err := c.readFile(s.path(files.MetaName(key)))
+	before, err := c.readFile(s.path(filelayout.MetaName(key)))
 	if err != nil {
 		return nil, false, err
 	}
@@ -121,7 +121,7 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	var after []byte
 	var both errgroup.Group
 	both.Go(func() error { return f.describe(key) })
-	both.Go(func() (err error) { after, err = c.readFile(s.path(files.MetaName(key))); return err })
+	both.Go(func() (err error) { after, err = c.readFile(s.path(filelayout.MetaName(key))); return err })
 	if err := both.Wait(); err != nil || !bytes.Equal(before, after) {
 		return f, false, err
 	}
@@ -140,11 +140,11 @@ func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err
 	}
-	meta, err := c.exists(s.path(files.MetaName(key)))
+	meta, err := c.exists(s.path(filelayout.MetaName(key)))
 	return !meta, err
 }
 
-// readFile returns the content of a small file, up to [files.MaxMeta] bytes. It returns nil if the file does
+// readFile returns the content of a small file, up to [filelayout.MaxMeta] bytes. It returns nil if the file does
 // not exist.
 func (c *session) readFile(name string) ([]byte, error) {
 	f, err := c.Open(name)
@@ -159,7 +159,7 @@ func (c *session) readFile(name string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
-	b := make([]byte, min(info.Size(), files.MaxMeta))
+	b := make([]byte, min(info.Size(), filelayout.MaxMeta))
 	return b, readFull(f, b, 0)
 }
 
@@ -185,10 +185,10 @@ func (f *file) describe(key string) error {
 // SFTP truncates to whole seconds. If the metadata has a timestamp within the same second, that timestamp
 // becomes the modification time.
 func (f *file) addMeta(text []byte) (err error) {
-	if f.object.Meta, err = files.DecodeMeta(text); err != nil {
-		return fmt.Errorf("read %s: %w", files.MetaName(f.object.Key), err)
+	if f.object.Meta, err = filelayout.DecodeMeta(text); err != nil {
+		return fmt.Errorf("read %s: %w", filelayout.MetaName(f.object.Key), err)
 	}
-	if t := files.ModTime(f.object.Meta, time.Time{}); t.Unix() == f.object.Modified.Unix() {
+	if t := filelayout.ModTime(f.object.Meta, time.Time{}); t.Unix() == f.object.Modified.Unix() {
 		f.object.Modified = t
 	}
 	return nil

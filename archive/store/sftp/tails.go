@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 const (
@@ -48,7 +48,7 @@ type tail struct {
 	read time.Time
 	size int // number of entries in the directory
 	from string
-	// entries holds the cached part of the directory listing, as filtered by [files.Wanted].
+	// entries holds the cached part of the directory listing, as filtered by [filelayout.Wanted].
 	entries []fs.FileInfo
 }
 
@@ -59,7 +59,7 @@ type dirReader interface {
 }
 
 // The read method lists dir, from the cache if the directory is large and has not changed. The last argument is
-// a lower bound: entries whose names sort before it are omitted. See [files.Wanted] for the exact filter.
+// a lower bound: entries whose names sort before it are omitted. See [filelayout.Wanted] for the exact filter.
 func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	t.mu.Lock()
 	last, large := t.byDir[dir]
@@ -81,7 +81,7 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 		return nil, err
 	}
 	entries := wanted(all, from)
-	if from == "" || len(all) < files.LargeDir || len(entries) > maxTailEntries {
+	if from == "" || len(all) < filelayout.LargeDir || len(entries) > maxTailEntries {
 		return entries, nil
 	}
 	next := tail{modified: last.modified, seen: last.seen, size: len(all), from: from}
@@ -106,10 +106,10 @@ func (t *tails) size(dir string) int {
 	return t.byDir[dir].size
 }
 
-// The wanted function returns a new slice with the directory entries that [files.Wanted] accepts.
+// The wanted function returns a new slice with the directory entries that [filelayout.Wanted] accepts.
 func wanted(all []fs.FileInfo, from string) (entries []fs.FileInfo) {
 	for _, e := range all {
-		if files.Wanted(e.Name(), from) {
+		if filelayout.Wanted(e.Name(), from) {
 			entries = append(entries, e)
 		}
 	}

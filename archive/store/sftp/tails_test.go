@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 )
 
 // fakeFile is a file or directory with a name and a modification time.
@@ -52,7 +52,7 @@ func TestTails(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &fakeDir{frozen: frozen}
-			for i := range files.LargeDir {
+			for i := range filelayout.LargeDir {
 				d.add(fmt.Sprint("a", i))
 			}
 			var cache tails

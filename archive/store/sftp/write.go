@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/internal/files"
+	"github.com/lsnode/lsnode/archive/store/internal/filelayout"
 	"github.com/lsnode/lsnode/archive/store/internal/parts"
 )
 
@@ -35,7 +35,7 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 	defer func(start time.Time) {
 		s.options.Observer.Observe(store.KindPut, body.Size(), 0, start, err)
 	}(time.Now())
-	text, err := files.EncodeMeta(meta)
+	text, err := filelayout.EncodeMeta(meta)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 			return cmp.Or(err, store.ErrExists)
 		}
 		var both errgroup.Group
-		both.Go(func() error { return k.write(ctx, newContent, body, files.ModTime(meta, time.Now())) })
+		both.Go(func() error { return k.write(ctx, newContent, body, filelayout.ModTime(meta, time.Now())) })
 		if len(meta) > 0 {
 			both.Go(func() error { return k.write(ctx, newMeta, store.Bytes(text), time.Now()) })
 		}
@@ -74,7 +74,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 	defer func(start time.Time) {
 		s.options.Observer.Observe(store.KindPut, int64(len(content)), 0, start, err)
 	}(time.Now())
-	text, err := files.EncodeMeta(meta)
+	text, err := filelayout.EncodeMeta(meta)
 	if err != nil {
 		return "", err
 	}
@@ -164,7 +164,7 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	exists, err := withRetry(ctx, s, func(c *session) (bool, error) {
 		info, err := c.Lstat(s.path(key))
 		if errors.Is(err, fs.ErrNotExist) {
-			if exists, err := c.exists(s.path(files.MetaName(key))); exists || err != nil {
+			if exists, err := c.exists(s.path(filelayout.MetaName(key))); exists || err != nil {
 				return exists, err
 			}
 			return false, s.checkAnchor(c, key)
@@ -181,7 +181,7 @@ func (s *Store) delete(ctx context.Context, key string) error {
 		if err := k.remove(s.path(key), oldContent); err != nil {
 			return err
 		}
-		if err := k.remove(s.path(files.MetaName(key)), oldMeta); err != nil {
+		if err := k.remove(s.path(filelayout.MetaName(key)), oldMeta); err != nil {
 			return err
 		}
 		return s.prune(c, parent(key))

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/pacing"
+	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
@@ -24,7 +24,7 @@ const (
 type Config struct {
 	Timing member.Timing // this node's configured timing, before any adaptation
 	Quiet  time.Duration // how long renewals must stay fast before the lease is shortened
-	Voter  *promise.Voter
+	Voter  *leasing.Voter
 	Logger *slog.Logger
 }
 
@@ -43,8 +43,8 @@ type Controller struct {
 	timeouts atomic.Int32
 
 	mu    sync.Mutex
-	peers map[string]peer // the members that this node polls, by ID; guarded by mu
-	syncs pacing.Syncs    // guarded by mu
+	peers map[string]peer  // the members that this node polls, by ID; guarded by mu
+	syncs leaselevel.Syncs // guarded by mu
 
 	changeMu    vtime.Mutex   // held while the leader decides on a change of level; guards the fields below
 	lastWarning string        // the last logged reason why the level could not change

@@ -4,16 +4,16 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/internal/pacing"
+	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 )
 
 // ObserveSync records the duration of an fsync in this node's data directory. It does no I/O.
 func (c *Controller) ObserveSync(took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := pacing.DiskAllowance(c.syncs.Typical())
+	before := leaselevel.DiskAllowance(c.syncs.Typical())
 	c.syncs.Add(took)
-	if pacing.DiskAllowance(c.syncs.Typical()) != before {
+	if leaselevel.DiskAllowance(c.syncs.Typical()) != before {
 		c.polled.Notify()
 	}
 }
@@ -35,7 +35,7 @@ func (c *Controller) slowestDisk() (allowance time.Duration, reason string) {
 			name, slowest = c.member.NameOf(id), p.Sync
 		}
 	}
-	return pacing.DiskAllowance(slowest),
+	return leaselevel.DiskAllowance(slowest),
 		fmt.Sprintf("the disk of %s is slow: an fsync typically takes %v", name, slowest.Round(10*time.Millisecond))
 }
 

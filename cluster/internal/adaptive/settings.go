@@ -7,11 +7,11 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/pacing"
+	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // A setting is a member's response to a poll. It describes the member's --timing flag, which controls the lease
@@ -91,11 +91,11 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
-		return &state.TimingChange{Level: max(newest.Level, pacing.Floor), Cause: state.TimingSetting,
+		return &state.TimingChange{Level: max(newest.Level, leaselevel.Floor), Cause: state.TimingSetting,
 			Reason: "all voters run with --timing auto"}, nil
-	case recorded && newest.Level < pacing.Floor && wanted == nil: // recorded by a version without the floor
-		return &state.TimingChange{Level: pacing.Floor, Cause: state.TimingSetting,
-			Reason: fmt.Sprintf("--timing auto uses at least %s", pacing.Floor)}, nil
+	case recorded && newest.Level < leaselevel.Floor && wanted == nil: // recorded by a version without the floor
+		return &state.TimingChange{Level: leaselevel.Floor, Cause: state.TimingSetting,
+			Reason: fmt.Sprintf("--timing auto uses at least %s", leaselevel.Floor)}, nil
 	}
 	return wanted, nil
 }
@@ -112,7 +112,7 @@ func (c *Controller) lead(ctx context.Context) {
 		if c.member.Raft.IsLeader() {
 			if err := c.change(ctx, c.level(), nil); err != nil {
 				c.config.Logger.Debug("adapt timing", "error", err)
-				polled, retry = nil, aligned.After(retryInterval)
+				polled, retry = nil, coalesce.After(retryInterval)
 			}
 		}
 		select {
@@ -127,7 +127,7 @@ func (c *Controller) lead(ctx context.Context) {
 // needed returns a change to the lowest level that suits the round trips and this node's failed elections.
 func (c *Controller) needed() *state.TimingChange {
 	_, slowest := c.slowestLinks()
-	level := pacing.ForRoundTrip(slowest.RoundTrip)
+	level := leaselevel.ForRoundTrip(slowest.RoundTrip)
 	if timeouts := lease.Level(c.timeouts.Load()); timeouts > level {
 		reason := "elections timed out although a majority was reachable"
 		if allowance, disk := c.slowestDisk(); allowance > 0 {

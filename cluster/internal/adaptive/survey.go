@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/pacing"
+	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -38,10 +38,10 @@ type link struct {
 	RoundTrip time.Duration `json:"roundTrip"`
 }
 
-// counts reports whether a member affects the cluster's level; see [pacing.Counts].
+// counts reports whether a member affects the cluster's level; see [leaselevel.Counts].
 func (c *Controller) counts(id string) bool {
 	n, ok := c.member.State().Nodes[id]
-	return ok && pacing.Counts(n, c.member.IsVoter(id))
+	return ok && leaselevel.Counts(n, c.member.IsVoter(id))
 }
 
 // survey polls the other members until ctx is done. Each member has its own goroutine, so that an absent member
@@ -91,7 +91,7 @@ func (c *Controller) pollLoop(ctx context.Context, id string) {
 		}
 		c.poll(ctx, id, requests)
 		select {
-		case <-aligned.After(interval):
+		case <-coalesce.After(interval):
 		case <-poll:
 		case <-leader:
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (c *Controller) poll(ctx context.Context, id string, requests int) {
 		now := clock.Now()
 		response.older = rpc.Code(err) == rpc.CodeUnknownMethod
 		fastest = min(fastest, now-sent)
-		near := pacing.ForRoundTrip(fastest) == lease.LevelLAN
+		near := leaselevel.ForRoundTrip(fastest) == lease.LevelLAN
 
 		c.mu.Lock()
 		p := c.peers[id]

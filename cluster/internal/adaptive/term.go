@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/pacing"
+	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // checkInterval is how often a primary checks its lease renewal delays to decide whether the lease should be
@@ -43,7 +43,7 @@ func (t *Term) Observe(delay time.Duration) {
 func (t *Term) Run(ctx context.Context) {
 	for interval := checkInterval; ; {
 		select {
-		case <-aligned.After(interval):
+		case <-coalesce.After(interval):
 		case <-ctx.Done():
 			return
 		}
@@ -65,7 +65,7 @@ func (t *Term) wanted() (lease.Level, *state.TimingChange) {
 	level := t.c.member.Timing().Level()
 	next, delay := t.adapter.Next(clock.Now(), level)
 	switch newest, _ := t.c.member.State().Timing(); {
-	case next == level || next < pacing.Floor || newest.Fixed || !t.c.config.Timing.Auto:
+	case next == level || next < leaselevel.Floor || newest.Fixed || !t.c.config.Timing.Auto:
 		return level, nil
 	case next < level:
 		return level, &state.TimingChange{Level: next, Cause: state.TimingQuiet,

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/pacing"
+	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/majority"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // reachableWithin is how recently a voter must have responded to count as reachable during an election.
@@ -18,7 +18,7 @@ const reachableWithin = 2 * time.Second
 // this node's round trips or failed elections call for that, because only a leader can raise the cluster's level.
 func (c *Controller) runTimers(ctx context.Context) {
 	var (
-		elections pacing.Elections
+		elections leaselevel.Elections
 		own       lease.Level
 	)
 	for applied := c.config.Timing; ctx.Err() == nil; {
@@ -28,7 +28,7 @@ func (c *Controller) runTimers(ctx context.Context) {
 		timeouts := elections.Observe(clock.Now(), sample)
 		c.timeouts.Store(int32(timeouts))
 		slowest, _ := c.slowestLinks()
-		own = max(timeouts, pacing.ForRoundTrip(slowest.RoundTrip))
+		own = max(timeouts, leaselevel.ForRoundTrip(slowest.RoundTrip))
 		if newest, _ := c.member.State().Timing(); newest.Fixed {
 			own = lease.LevelLAN // the heartbeats of a leader with longer timers would be too rare for a fixed voter
 		}
@@ -55,16 +55,16 @@ func (c *Controller) runTimers(ctx context.Context) {
 		case <-changed:
 		case <-leader:
 		case <-polled:
-		case <-aligned.After(interval):
+		case <-coalesce.After(interval):
 		case <-ctx.Done():
 		}
 	}
 }
 
 // sampleElections describes the state of the elections. The argument is this node's minimum level.
-func (c *Controller) sampleElections(own lease.Level) pacing.Sample {
+func (c *Controller) sampleElections(own lease.Level) leaselevel.Sample {
 	timing, voters := c.member.Timing(), c.member.Voters()
-	s := pacing.Sample{Primary: c.member.State().Primary.Epoch, Level: max(own, timing.Level()), Timeout: timing.Raft}
+	s := leaselevel.Sample{Primary: c.member.State().Primary.Epoch, Level: max(own, timing.Level()), Timeout: timing.Raft}
 	if c.member.Leader() != "" {
 		s.Term = c.member.Raft.Status().Term
 	}

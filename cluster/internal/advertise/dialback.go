@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/internal/dialing"
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
@@ -84,7 +83,7 @@ func ofVoters(responses []response, voters []string) (kept []response) {
 
 // ask sends one request to the node at an address.
 func (a *Address) ask(ctx context.Context, address string, q request) (r response, err error) {
-	conn, err := a.config.Mux.Dial(dialing.WithConnectTimeout(ctx, connectTimeout), address, protocol)
+	conn, err := a.config.Mux.Dial(mux.WithConnectTimeout(ctx, connectTimeout), address, protocol)
 	if err != nil {
 		return r, err
 	}

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -71,7 +71,7 @@ func (a *Address) awaitReason(ctx context.Context, pause time.Duration, before i
 	defer a.doubted.Store(false)
 	var poll, patience <-chan time.Time
 	if len(asked) > 0 {
-		poll = aligned.After(pollInterval)
+		poll = coalesce.After(pollInterval)
 	}
 	for current := a.Current(); ; {
 		changed := a.config.Changed.Next()
@@ -87,7 +87,7 @@ func (a *Address) awaitReason(ctx context.Context, pause time.Duration, before i
 			case doubted, before.has(current) != readInterfaces().has(current):
 				return
 			default:
-				poll = aligned.After(pollInterval)
+				poll = coalesce.After(pollInterval)
 			}
 		case <-patience:
 			return

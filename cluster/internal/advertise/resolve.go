@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/discover"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // Resolve looks up hostport; a nil resolver is the system's. If the name has several addresses, it prefers the previous
@@ -97,9 +97,9 @@ func (a *Address) Follow(ctx context.Context, publish func(address string, ip ne
 		switch {
 		case now.String() == address: // not a name
 		case time.Since(began) < earlyPeriod:
-			lookup = aligned.After(earlyLookup)
+			lookup = coalesce.After(earlyLookup)
 		default:
-			lookup = aligned.After(lateLookup)
+			lookup = coalesce.After(lateLookup)
 		}
 		select {
 		case <-lookup:

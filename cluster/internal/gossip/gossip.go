@@ -13,7 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/internal/advertise"
 	"github.com/lsnode/lsnode/cluster/mux"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
@@ -222,7 +222,7 @@ func (g *Gossip) rejoinLoop(ctx context.Context) {
 		}
 		joins.Wait()
 		select {
-		case <-aligned.After(g.config.Rejoin):
+		case <-coalesce.After(g.config.Rejoin):
 		case <-ctx.Done():
 			return
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/durable"
@@ -125,7 +125,7 @@ func (j *Joining) finishJoin(ctx context.Context, id string) error {
 	if err := endRejoin(j.config.DataDir); err != nil {
 		return err
 	}
-	if err := founding.End(j.config.DataDir); err != nil {
+	if err := bootstrapvote.End(j.config.DataDir); err != nil {
 		return err
 	}
 	return j.member.OpenGossip(ctx)

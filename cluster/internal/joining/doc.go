@@ -6,5 +6,5 @@
 //   - makes this node rejoin if the cluster was recovered without it ("lsnode recover")
 //
 // Package cluster calls it. It does not decide which members vote (package reconfig) or which of several nodes
-// bootstraps a cluster (package founding).
+// bootstraps a cluster (package bootstrapvote).
 package joining

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/founding"
-	"github.com/lsnode/lsnode/cluster/internal/foreign"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
@@ -22,13 +22,13 @@ const aloneFile = "alone"
 
 func (j *Joining) alonePath() string { return filepath.Join(j.config.DataDir, aloneFile) }
 
-// checkCluster returns an error that wraps [foreign.ErrCluster] if the node at address belongs to another cluster. The
+// checkCluster returns an error that wraps [mux.ErrForeignCluster] if the node at address belongs to another cluster. The
 // handshake normally finds that out, but not with an older version.
 func (j *Joining) checkCluster(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, j.peerTimeout())
 	defer cancel()
-	var theirs founding.MeetAnswer
-	if err := j.member.CallAddress(ctx, address, founding.MethodMeet, member.Empty{}, &theirs); err != nil {
+	var theirs bootstrapvote.MeetAnswer
+	if err := j.member.CallAddress(ctx, address, bootstrapvote.MethodMeet, member.Empty{}, &theirs); err != nil {
 		return err
 	}
 	if j.member.Foreign.Differs(theirs.Cluster) {
@@ -46,7 +46,7 @@ func (j *Joining) stopIfMisplaced(ctx context.Context) {
 			return
 		}
 		for _, peer := range j.member.Acquaintances() {
-			if err := j.checkCluster(ctx, peer); errors.Is(err, foreign.ErrCluster) || errors.Is(err, secure.ErrKeyID) {
+			if err := j.checkCluster(ctx, peer); errors.Is(err, mux.ErrForeignCluster) || errors.Is(err, secure.ErrKeyID) {
 				j.member.SetRemoved(j.misplaced("the peer " + peer + " belongs to another cluster"))
 				return
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
@@ -90,7 +90,7 @@ func (j *Joining) TellDropped(ctx context.Context) {
 		}
 		j.checkSilentVoters(ctx, s)
 		select {
-		case <-aligned.After(droppedInterval):
+		case <-coalesce.After(droppedInterval):
 		case <-ctx.Done():
 			return
 		}

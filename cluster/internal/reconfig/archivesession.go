@@ -10,9 +10,9 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // While its only follower is unreachable, a primary writes its lease to the archive to block a takeover. That
@@ -25,9 +25,9 @@ const releaseDelay = 3 * time.Second
 type ArchiveSessionConfig struct {
 	Epoch  uint64
 	Term   uint64 // the Raft term
-	Keeper *promise.Keeper
+	Keeper *leasing.Keeper
 	Voters *Voters
-	Copies Copies
+	Copies Replicas
 }
 
 // An ArchiveSession lets the primary of a two-host cluster keep working without its follower. It manages the
@@ -41,9 +41,9 @@ type ArchiveSession struct {
 	logger *slog.Logger
 	epoch  uint64
 	term   uint64 // the Raft term
-	keeper *promise.Keeper
+	keeper *leasing.Keeper
 	voters *Voters
-	copies Copies
+	copies Replicas
 
 	// The began flag is set once this node is primary and has every acknowledged commit. Only then may it
 	// replace the recent commits in the archive voter's record with its own. Doing so earlier could lose
@@ -114,7 +114,7 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
 	for {
-		wait, after := time.Second, aligned.After
+		wait, after := time.Second, coalesce.After
 		if t.member.State().ArchiveVoter().Wanted {
 			wait, after = silent/2, time.After
 		}
@@ -195,7 +195,7 @@ func (h *claimState) renew(ctx context.Context) {
 }
 
 // The primary of a two-host cluster can store its lease in the archive to block a takeover. The release method
-// erases that entry, so the other host can be elected again. Before the call, use [promise.Keeper.Strike] to
+// erases that entry, so the other host can be elected again. Before the call, use [leasing.Keeper.Strike] to
 // stop counting the entry toward the lease's quorum.
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promote"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
@@ -244,7 +244,7 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 			a.logger.Warn("cannot save the archive voter state", "error", err)
 		}
 		select {
-		case <-aligned.After(time.Second):
+		case <-coalesce.After(time.Second):
 		case <-ctx.Done():
 			return
 		}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/network"
@@ -34,7 +34,7 @@ type fixture struct {
 	store   *memStore
 	hosts   map[string]*host
 	primary *host
-	keeper  *promise.Keeper
+	keeper  *leasing.Keeper
 	voters  *Voters
 	session *ArchiveSession
 	endTerm context.CancelFunc
@@ -117,7 +117,7 @@ func (f *fixture) openArchiveVoter(h *host) *ArchiveVoter {
 
 func (f *fixture) startTerm() {
 	term, timing := f.primary.Raft.Status().Term, member.TimingLAN()
-	f.keeper = promise.NewKeeper(testEpoch, "a", timing.Timing, discard, func(_ context.Context, id string) error {
+	f.keeper = leasing.NewKeeper(testEpoch, "a", timing.Timing, discard, func(_ context.Context, id string) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.progress[id] == silent {
@@ -164,7 +164,7 @@ func (f *fixture) set(ids string, p progress) {
 	}
 }
 
-// CaughtUp implements [Copies].
+// CaughtUp implements [Replicas].
 func (f *fixture) CaughtUp(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -175,7 +175,7 @@ func (f *fixture) CaughtUp(id string) bool {
 	return id != "w" && f.progress[id] != lagging && (f.progress[id] != busy || f.expected[id] > 0)
 }
 
-// Expect implements [Copies].
+// Expect implements [Replicas].
 func (f *fixture) Expect(ids []string) (release func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -14,15 +14,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
-// Copies is the primary's view of replication progress on the other nodes.
-type Copies interface {
+// Replicas is the primary's view of replication progress on the other nodes.
+type Replicas interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
@@ -37,8 +37,8 @@ type Copies interface {
 // Config holds the Raft term and the dependencies of a [Voters].
 type Config struct {
 	Term   uint64 // the Raft term
-	Keeper *promise.Keeper
-	Copies Copies
+	Keeper *leasing.Keeper
+	Copies Replicas
 	Timing member.Timing
 	Logger *slog.Logger
 }
@@ -49,8 +49,8 @@ type Config struct {
 type Voters struct {
 	member  *member.Member
 	term    uint64
-	keeper  *promise.Keeper
-	copies  Copies
+	keeper  *leasing.Keeper
+	copies  Replicas
 	archive *ArchiveSession // set by ArchiveVoter.NewSession
 	timing  member.Timing
 	logger  *slog.Logger
@@ -318,7 +318,7 @@ func (vs *Voters) Run(ctx context.Context) {
 			interval, changed = max(2*vs.currentTiming().Renewal, 100*time.Millisecond), nil
 		}
 		select {
-		case <-aligned.After(interval):
+		case <-coalesce.After(interval):
 		case <-changed:
 			continue
 		case <-ctx.Done():

@@ -11,9 +11,9 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/mux"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -58,7 +58,7 @@ func Open(ctx context.Context, dataDir string, logger *slog.Logger) (_ *Recovery
 	if r.identity.Cluster() == "" {
 		return nil, errors.New("the node is not a member of a cluster yet")
 	}
-	voter, err := promise.OpenVoter(dataDir, member.TimingLAN().Timing)
+	voter, err := leasing.OpenVoter(dataDir, member.TimingLAN().Timing)
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/identity"
+	"github.com/lsnode/lsnode/cluster/leasing"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
@@ -105,7 +105,7 @@ func TestRecoveryStartsAboveEveryKnownEpoch(t *testing.T) {
 		wantAbove("the replicated state", step, 0)
 		wantAbove("the caller", 2*step, 2*step)
 
-		voter, err := promise.OpenVoter(dir, member.TimingLAN().Timing)
+		voter, err := leasing.OpenVoter(dir, member.TimingLAN().Timing)
 		testenv.Must(t, err)
 		testenv.Must(t, voter.Ask(t.Context(), 3*step, 0, true))
 		wantAbove("the node's last vote", 3*step, 0)

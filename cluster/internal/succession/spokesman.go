@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/mux"
@@ -32,30 +32,30 @@ type campaignResponse struct {
 	Began bool `json:"began"`
 }
 
-// A Spokesman makes RPCs under a node's identity, but needs no running node and opens no port.
+// A Client makes RPCs under a node's identity, but needs no running node and opens no port.
 //
 // The guard process uses one to tell the voters that its node has died or hangs. A new node uses one to check
 // that the old cluster is gone before restoring from the archive.
-type Spokesman struct {
+type Client struct {
 	client *rpc.Client
 }
 
-// NewSpokesman returns an RPC client that uses the cluster token to authenticate as the node with the given ID.
-func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
+// NewClient returns an RPC client that uses the cluster token to authenticate as the node with the given ID.
+func NewClient(token secure.Token, node string) (*Client, error) {
 	credentials, err := secure.NewCredentials(token, node)
 	if err != nil {
 		return nil, fmt.Errorf("act on behalf of node %s: %w", node, err)
 	}
 	config := credentials.ClientConfig(rpc.Protocol)
-	return &Spokesman{client: rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+	return &Client{client: rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
 		return dialPeer(ctx, config, address)
 	})}, nil
 }
 
 // Meet returns the cluster ID of the node at "HOST:PORT", or "" if that node has no cluster yet.
-func (s *Spokesman) Meet(ctx context.Context, address string) (cluster string, err error) {
-	var answer founding.MeetAnswer
-	if err := s.client.Call(ctx, address, founding.MethodMeet, member.Empty{}, &answer); err != nil {
+func (s *Client) Meet(ctx context.Context, address string) (cluster string, err error) {
+	var answer bootstrapvote.MeetAnswer
+	if err := s.client.Call(ctx, address, bootstrapvote.MethodMeet, member.Empty{}, &answer); err != nil {
 		return "", err
 	}
 	return answer.Cluster, nil
@@ -83,7 +83,7 @@ func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn
 }
 
 // Close closes the connections.
-func (s *Spokesman) Close() error { return s.client.Close() }
+func (s *Client) Close() error { return s.client.Close() }
 
 // TellFenced tells the voters that writes have stopped permanently in the given epoch and in all earlier ones.
 // It then asks the most suitable voter to start an election immediately. The caller must already have made the
@@ -91,7 +91,7 @@ func (s *Spokesman) Close() error { return s.client.Close() }
 //
 // TellFenced returns the number of voters that acknowledged the notice. It waits for them until ctx is done,
 // but only briefly once a quorum has responded. A voter that misses the notice waits for the lease to expire.
-func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
+func (s *Client) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
 	results := s.notifyAll(ctx, epoch, voters)
 	var errs []error
 	results = slices.DeleteFunc(results, func(t notifyResult) bool {
@@ -129,7 +129,7 @@ type notifyResult struct {
 	err     error
 }
 
-func (s *Spokesman) notifyAll(ctx context.Context, epoch uint64, voters []Peer) []notifyResult {
+func (s *Client) notifyAll(ctx context.Context, epoch uint64, voters []Peer) []notifyResult {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()

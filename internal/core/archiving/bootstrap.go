@@ -91,7 +91,7 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		}
 	}
 	r := &bootstrapRestore{bootstrap: b, ownership: ownership}
-	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
+	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Destination) error {
 		r.sources, r.planned, r.unregistered, r.skipped, r.deleted = sources, nil, nil, nil, map[string]state.Position{}
 		if err := r.plan(ctx); err != nil {
 			return err

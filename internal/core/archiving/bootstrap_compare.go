@@ -12,8 +12,8 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archiver"
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/core/database"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -56,7 +56,7 @@ func (r *bootstrapRestore) confirmFile(ctx context.Context, b plannedRestore) (f
 
 // staysUnreadable reports whether err describes damage or cold storage, which no retry overcomes.
 func staysUnreadable(err error) bool {
-	return archiver.Unusable(err) || errors.Is(err, coldstorage.ErrOffline)
+	return archiver.Unusable(err) || errors.Is(err, store.ErrOffline)
 }
 
 // archivedDigest reads the state at p from any destination that has it.

@@ -12,7 +12,6 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -82,7 +81,7 @@ func TestBootstrapComparesThePagesOfAFileWithTheNewestChecksum(t *testing.T) {
 		},
 		"cold storage leaves only the file": func(t *testing.T, n *testNode) {
 			key := n.backUpContent(twinPages("paid"))
-			n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Err: coldstorage.ErrOffline})
+			n.store().Inject(store.Fault{Kind: store.KindGet, Key: key, Err: store.ErrOffline})
 			recoverOver(t, n, twinPages("paid"), false)
 		},
 		"a commit during the download stays": func(t *testing.T, n *testNode) {
@@ -121,7 +120,7 @@ func TestComparisonFailsWhileTheOnlyReadableDestinationIsDown(t *testing.T) {
 		}
 	}
 	cases(t, map[string]func(*testing.T, *testNode){
-		"the first is in cold storage":  failWith(coldstorage.ErrOffline, errOutage),
-		"the second is in cold storage": failWith(errOutage, coldstorage.ErrOffline),
+		"the first is in cold storage":  failWith(store.ErrOffline, errOutage),
+		"the second is in cold storage": failWith(errOutage, store.ErrOffline),
 	}, testURL, secondURL)
 }

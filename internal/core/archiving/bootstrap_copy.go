@@ -34,7 +34,7 @@ func (r *bootstrapRestore) checkEpochsRecorded(owners []DestinationOwner) error 
 
 // warnOfNestedCopy warns if a destination contains another copy of the cluster's archive, which is what "cp -a" creates if its
 // target exists. The check is only a hint, so it ignores failed requests.
-func (r *bootstrapRestore) warnOfNestedCopy(ctx context.Context, at restore.Place, cluster string) {
+func (r *bootstrapRestore) warnOfNestedCopy(ctx context.Context, at restore.Destination, cluster string) {
 	st, err := at.Open(ctx)
 	if err != nil {
 		return

@@ -77,7 +77,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 	if len(owners) == 0 {
 		return nil
 	}
-	err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Place) error {
+	err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Destination) error {
 		for _, at := range sources {
 			st, err := at.Open(ctx)
 			if err == nil {
@@ -149,7 +149,7 @@ func (a *Archives) probeMembers(ctx context.Context, own owner.Owner, token secu
 
 // meet asks a member for its cluster's ID, concurrently at its address and at its IP address, if it has one. It returns
 // the result for the address, unless only the IP address responds with the wanted ID.
-func meet(ctx context.Context, s *cluster.Spokesman, m owner.Member, wanted string) (address, id string, err error) {
+func meet(ctx context.Context, s *cluster.Client, m owner.Member, wanted string) (address, id string, err error) {
 	var (
 		probe sync.WaitGroup
 		atIP  string

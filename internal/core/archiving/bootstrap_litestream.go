@@ -15,7 +15,7 @@ import (
 // checkLitestream rejects a new archive that holds a replica of Litestream 0.3. It only warns of such a replica beside an
 // existing archive, or if the operator has skipped it. It rejects a replica of version 0.5 unless this node has a database
 // file, which the operator may have restored from that replica.
-func (r *bootstrapRestore) checkLitestream(ctx context.Context, at restore.Place) error {
+func (r *bootstrapRestore) checkLitestream(ctx context.Context, at restore.Destination) error {
 	st, err := at.Open(ctx)
 	if err != nil {
 		return err

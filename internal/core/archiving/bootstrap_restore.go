@@ -21,7 +21,7 @@ type bootstrapRestore struct {
 	ownership *Ownership
 	// sources lists the archive destinations to restore from. Each database is restored from the destination
 	// that has the newest version of that database.
-	sources []restore.Place
+	sources []restore.Destination
 	epoch   walstream.Epoch  // highest epoch found in the archive
 	planned []plannedRestore // sorted by name
 

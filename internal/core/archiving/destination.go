@@ -14,10 +14,10 @@ import (
 	"github.com/lsnode/lsnode/archive/fanout"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/policy"
 	"github.com/lsnode/lsnode/archive/store"
 	opener "github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/internal/sys/durable"
-	"github.com/lsnode/lsnode/internal/sys/renewal"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 )
 
@@ -104,7 +104,7 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	now, members := s.archives.Cluster.State(), s.archives.members()
 	epoch := now.Primary.Epoch
 	if time.Since(s.ownerCheckedAt) > ownershipTTL || epoch != s.epoch || !slices.Equal(s.members, members) {
-		expect := owner.Expect{There: s.expectsArchive(s.store, newDisk), Fresh: renewal.RecordAge(s.retention()),
+		expect := owner.Expect{There: s.expectsArchive(s.store, newDisk), Fresh: policy.RecordAge(s.retention()),
 			Recovery: s.archives.recovery(), Term: termOf(now),
 			Admit: func(o owner.Owner) error { return s.admitLocked(ctx, o, now) }}
 		err := owner.ClaimForEpoch(ctx, s.store, s.archives.Cluster.ID(), now.Began(), epoch, members, expect,

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -53,7 +53,7 @@ type monitor struct {
 // vouch keeps dest.reading and dest.tests up to date until ctx is done.
 func (a *Archives) vouch(ctx context.Context, dest *destination) {
 	m := monitor{archives: a, dest: dest}
-	for backoff.Until(ctx, aligned.After(verdictPollInterval)) {
+	for backoff.Until(ctx, coalesce.After(verdictPollInterval)) {
 		if a.Role.Session() != nil {
 			dest.reading.Store(nil)
 			continue

@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
@@ -225,8 +225,8 @@ func (n *testNode) startRival() {
 	context.AfterFunc(n.ctx, func() { l.Close() })
 	secured := secure.RingOf(credentials).ServerConfig(func() []string { return []string{rpc.Protocol} })
 	server := rpc.NewServer(n.a.Logger)
-	server.Handle(founding.MethodMeet, func(context.Context, string, []byte) (any, error) {
-		return founding.MeetAnswer{Cluster: "c"}, nil
+	server.Handle(bootstrapvote.MethodMeet, func(context.Context, string, []byte) (any, error) {
+		return bootstrapvote.MeetAnswer{Cluster: "c"}, nil
 	})
 	n.onCall = func(string) (any, error) { return member.PingAnswer{Life: "rival"}, nil }
 	n.background(func(ctx context.Context) error {

@@ -118,14 +118,14 @@ func (p *Ownership) checkAbandoned(ctx context.Context, dest readableDestination
 // readAll reads the owner of each destination concurrently. Once it finds a destination that belongs to this
 // cluster, it waits at most [restore.ShortPatience] for the others.
 func (p *Ownership) readAll(ctx context.Context) ([]readableDestination, []error) {
-	var places []restore.Place
+	var places []restore.Destination
 	for _, url := range p.opts.URLs {
-		places = append(places, restore.Place{URL: url})
+		places = append(places, restore.Destination{URL: url})
 	}
 	search := restore.Search{Timeout: restore.ShortPatience,
 		OnWait: func(url string) { p.opts.Logger.Info("waiting for an archive destination", "archive", url) }}
 	dests, errs := restore.Query(ctx, search, places,
-		func(ctx context.Context, at restore.Place) (readableDestination, bool, error) {
+		func(ctx context.Context, at restore.Destination) (readableDestination, bool, error) {
 			dest, err := p.read(ctx, at.URL)
 			dest.url = at.URL
 			return dest, err == nil && !dest.unowned && dest.owner.ProvedBy(p.opts.Key), err
@@ -170,10 +170,10 @@ func (p *Ownership) URLs() string {
 //
 // A destination normally records which cluster wrote it. A destination without that record has content of
 // unknown origin, so it is used only if no destination has the record.
-func (p *Ownership) RestoreSources() (all []restore.Place) {
+func (p *Ownership) RestoreSources() (all []restore.Destination) {
 	for _, at := range p.readable {
 		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {
-			all = append(all, restore.Place{URL: at.store.URL(),
+			all = append(all, restore.Destination{URL: at.store.URL(),
 				Open: func(context.Context) (store.Store, error) { return at.watched, nil }})
 		}
 	}

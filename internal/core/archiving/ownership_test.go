@@ -72,7 +72,7 @@ func TestOwnershipDestinationHangsLater(t *testing.T) {
 			Open:   func(_ context.Context, url string) (store.Store, error) { return namedStore{stores[url], url}, nil },
 			Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		testenv.Must(t, err)
-		testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, _ []restore.Place) error {
+		testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, _ []restore.Destination) error {
 			return store.Pause(ctx, 5*time.Minute)
 		}))
 		if len(p.RestoreSources()) != 2 {
@@ -80,7 +80,7 @@ func TestOwnershipDestinationHangsLater(t *testing.T) {
 		}
 		stores["first"].Inject(store.Fault{Delay: time.Hour})
 		began := time.Now()
-		testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Place) error {
+		testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Destination) error {
 			_, err := restore.DatabasesIn(ctx, sources)
 			return err
 		}))
@@ -129,7 +129,7 @@ func TestRecoveryWithPartlyStalledDestination(t *testing.T) {
 				p, err := FindOwnership(t.Context(), OwnershipOptions{URLs: urls, Key: key, Logger: slog.New(slog.DiscardHandler),
 					Open: func(_ context.Context, url string) (store.Store, error) { return namedStore{stores[url], url}, nil }})
 				testenv.Must(t, err)
-				testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Place) error {
+				testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Destination) error {
 					_, _, err := restore.Newest(ctx, sources, "app", restore.Target{}, restore.Patience)
 					return err
 				}))

@@ -15,7 +15,7 @@ import (
 //
 // A destination that is merely slow must not be dropped, because it may hold the newest commits. Responsiveness
 // is therefore tested with separate small requests, not by timing the download.
-func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context.Context, []restore.Place) error) error {
+func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context.Context, []restore.Destination) error) error {
 	for {
 		sources := p.RestoreSources()
 		if len(sources) < 2 {
@@ -49,7 +49,7 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 // A destination has stopped responding if it ignores the poll, or if any read from it has stalled. That counts
 // only while another destination holds this cluster's archive and responds. The caller therefore always has a
 // destination left to read from.
-func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
+func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Destination) (urls []string) {
 	stalled := func(url string) bool {
 		return slices.ContainsFunc(p.readable, func(d readableDestination) bool {
 			return d.store.URL() == url && d.watched.stalled(restore.ShortPatience)
@@ -57,7 +57,7 @@ func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (u
 	}
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
 		owned, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,
-			func(ctx context.Context, at restore.Place) (bool, bool, error) {
+			func(ctx context.Context, at restore.Destination) (bool, bool, error) {
 				owned, err := p.poll(ctx, at)
 				return owned, owned, err
 			})
@@ -77,7 +77,7 @@ func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (u
 }
 
 // poll reports whether a destination holds this cluster's archive and responds to both reads and listings.
-func (p *Ownership) poll(ctx context.Context, at restore.Place) (owned bool, err error) {
+func (p *Ownership) poll(ctx context.Context, at restore.Destination) (owned bool, err error) {
 	st, err := at.Open(ctx)
 	if err != nil {
 		return false, err

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -42,7 +42,7 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 			a.Logger.Warn("cannot renew the archive's ownership proof for the cluster's new token", "error", err,
 				"retry_in", proofRetryInterval)
 		}
-		tick := aligned.After(proofRetryInterval)
+		tick := coalesce.After(proofRetryInterval)
 		select {
 		case <-changed:
 			// After a failure, always wait the full retry interval. Otherwise frequent cluster state changes

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -52,7 +52,7 @@ func (a *Archives) CheckReplacement(ctx context.Context) *health.Replacement {
 	}
 	w.lockedOut.Store(false)
 	found, errs := restore.Query(ctx, restore.Search{}, a.RestoreSources(),
-		func(ctx context.Context, at restore.Place) (*health.Replacement, bool, error) {
+		func(ctx context.Context, at restore.Destination) (*health.Replacement, bool, error) {
 			dest := a.destinations[slices.Index(a.Config.Archives(), at.URL)]
 			r, err := dest.readReplacement(ctx, claimant{State: now})
 			return r, r != nil, err
@@ -152,7 +152,7 @@ func (s *destination) heldThisCluster(ctx context.Context, st store.Store) (bool
 
 // watchReplacement keeps [Archives.Replacement] current until ctx is done. A healthy cluster makes no request for that.
 func (a *Archives) watchReplacement(ctx context.Context) {
-	for backoff.Until(ctx, aligned.After(replacementInterval)) {
+	for backoff.Until(ctx, coalesce.After(replacementInterval)) {
 		if a.mayBeReplaced(time.Now()) {
 			checking, cancel := context.WithTimeout(ctx, replacementTimeout)
 			a.CheckReplacement(checking)

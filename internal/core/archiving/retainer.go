@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/internal/core/archiving/retention"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/core/settings"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -75,7 +75,7 @@ func (a *Archives) MaintainRetention(ctx context.Context, term *role.Session) er
 		for _, r := range retainers {
 			r.decide()
 		}
-		if !backoff.Until(ctx, aligned.After(retentionInterval)) {
+		if !backoff.Until(ctx, coalesce.After(retentionInterval)) {
 			return nil
 		}
 	}
@@ -177,7 +177,7 @@ func (r *retainer) maintainRecord(ctx context.Context) {
 		r.mu.Lock()
 		r.err = err
 		r.mu.Unlock()
-		if !backoff.Until(ctx, aligned.After(pause.Next())) {
+		if !backoff.Until(ctx, coalesce.After(pause.Next())) {
 			return
 		}
 	}

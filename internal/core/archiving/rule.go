@@ -24,7 +24,7 @@ import (
 
 // resetMargin is how many epochs a reset cluster skips, because the abandoned history may have had terms that
 // never reached the archive. A restore by time relies on this being far less than a recovery skips.
-// It also recognizes a reset by this distance; see resetSkip in archive/internal/series.
+// It also recognizes a reset by this distance; see resetSkip in archive/layout.
 const resetMargin = 100
 
 // claimant is a cluster that wants to write to a destination, as one of its nodes sees it.

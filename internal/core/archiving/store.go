@@ -60,10 +60,10 @@ func (a *Archives) newDestinations() (all []*destination) {
 
 // RestoreSources returns the configured destinations for reading. Opening one fails unless it belongs to
 // this cluster.
-func (a *Archives) RestoreSources() (all []restore.Place) {
+func (a *Archives) RestoreSources() (all []restore.Destination) {
 	for _, url := range a.Config.Archives() {
 		all = append(all,
-			restore.Place{URL: url, Open: func(ctx context.Context) (store.Store, error) { return a.OpenOwned(ctx, url) }})
+			restore.Destination{URL: url, Open: func(ctx context.Context) (store.Store, error) { return a.OpenOwned(ctx, url) }})
 	}
 	return all
 }
@@ -71,7 +71,7 @@ func (a *Archives) RestoreSources() (all []restore.Place) {
 // FindIn searches several archive destinations for a restore point of the named database. It returns the newest
 // point that satisfies target. Once one destination has returned a point, FindIn waits up to timeout for the
 // others.
-func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name string, target restore.Target,
+func (a *Archives) FindIn(ctx context.Context, sources []restore.Destination, name string, target restore.Target,
 	timeout time.Duration) (*restore.Point, error) {
 	p, _, err := a.search(ctx, sources, name, target, timeout)
 	return p, err
@@ -79,7 +79,7 @@ func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name str
 
 // search returns the best restore point of a database for target among the given archive destinations. Along
 // with a restore point, it returns the errors of the destinations that it could not use.
-func (a *Archives) search(ctx context.Context, sources []restore.Place, name string, target restore.Target,
+func (a *Archives) search(ctx context.Context, sources []restore.Destination, name string, target restore.Target,
 	timeout time.Duration) (p *restore.Point, failures []error, err error) {
 	search := restore.Search{Timeout: timeout}
 	if len(sources) > 1 {

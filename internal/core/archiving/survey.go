@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/cluster/founding"
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/core/replication"
 )
@@ -42,7 +42,7 @@ func SurveyOwner(ctx context.Context, st store.Store, token secure.Token, interv
 	}
 	s := Survey{Cluster: o.Cluster, TokenFits: o.ProvedBy(token.ArchiveKey())}
 	limit := shortWatch
-	for _, v := range replication.VisitPeers[founding.MeetAnswer](ctx, token.Reveal(), addresses, founding.MethodMeet, struct{}{}) {
+	for _, v := range replication.VisitPeers[bootstrapvote.MeetAnswer](ctx, token.Reveal(), addresses, bootstrapvote.MethodMeet, struct{}{}) {
 		switch {
 		case v.Response.Cluster == o.Cluster:
 			s.Members = append(s.Members, v.Peer)

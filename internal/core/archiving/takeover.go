@@ -30,7 +30,7 @@ func (a *Archives) checkNotTaken(ctx context.Context, r *role.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, recordStopTimeout)
 	defer cancel()
 	places := a.RestoreSources()
-	_, errs := restore.Query(ctx, restore.Search{}, places, func(ctx context.Context, at restore.Place) (struct{}, bool, error) {
+	_, errs := restore.Query(ctx, restore.Search{}, places, func(ctx context.Context, at restore.Destination) (struct{}, bool, error) {
 		err := a.checkWriter(ctx, at.URL)
 		return struct{}{}, err == nil, err
 	})

@@ -27,12 +27,12 @@ func TestDeposedPrimaryCannotReplaceTaskRecord(t *testing.T) {
 
 // A destination that lags behind does not know the migrations in the other destination's databases.
 func TestRecoveryNeedsTaskRecordOfItsSource(t *testing.T) {
-	var sources []restore.Place
+	var sources []restore.Destination
 	var stores []store.Store
 	for range 2 {
 		st := namedStore{store.NewMemory(nil), rand.Text()}
 		stores = append(stores, st)
-		sources = append(sources, restore.Place{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
+		sources = append(sources, restore.Destination{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
 	}
 	_, err := stores[0].Replace(t.Context(), layout.TasksKey, "", []byte("damaged"), nil)
 	if err := errors.Join(err, writeTaskRecord(t.Context(), stores[1], taskRecord{Epoch: 1, Revision: 1})); err != nil {

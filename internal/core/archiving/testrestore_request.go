@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 // ErrNoTestRestoreNode reports that no other node could run a test restore. It does not imply that the
@@ -29,13 +29,13 @@ type TestRestoreCall func(ctx context.Context, node string, q TestRestoreRequest
 // DelegateTestRestore has another node verify the archive by restoring a database and discarding the data. It
 // tries the nodes in order until one completes that test, and returns the result.
 //
-// The error wraps [restore.ErrDamaged] if the test found damage, [coldstorage.ErrOffline] if it met cold storage, and
+// The error wraps [restore.ErrDamaged] if the test found damage, [store.ErrOffline] if it met cold storage, and
 // [ErrNoTestRestoreNode] if no node could complete it. If ctx ends the search, the error is ctx.Err().
 func DelegateTestRestore(ctx context.Context, nodes []string, call TestRestoreCall, q TestRestoreRequest) (restore.Result, error) {
 	errs := []error{ErrNoTestRestoreNode}
 	for _, node := range nodes {
 		result, err := pollTestRestore(ctx, node, call, q)
-		if err == nil || errors.Is(err, restore.ErrDamaged) || errors.Is(err, coldstorage.ErrOffline) {
+		if err == nil || errors.Is(err, restore.ErrDamaged) || errors.Is(err, store.ErrOffline) {
 			return result, err
 		}
 		if ctx.Err() != nil {

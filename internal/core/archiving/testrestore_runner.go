@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
+	"github.com/lsnode/lsnode/archive/store"
 )
 
 const (
@@ -123,7 +123,7 @@ func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 		job.response = TestRestoreResponse{Done: true, Result: result}
 		if err != nil {
 			job.response = TestRestoreResponse{Done: true, Damaged: r.damaged(err), Error: err.Error(),
-				Cold: errors.Is(err, coldstorage.ErrOffline)}
+				Cold: errors.Is(err, store.ErrOffline)}
 		}
 	})
 	return job
@@ -155,7 +155,7 @@ func (a TestRestoreResponse) outcome() (restore.Result, error) {
 	case a.Damaged:
 		return restore.Result{}, remoteError{a.Error, restore.ErrDamaged}
 	case a.Cold:
-		return restore.Result{}, remoteError{a.Error, coldstorage.ErrOffline}
+		return restore.Result{}, remoteError{a.Error, store.ErrOffline}
 	case a.Error != "":
 		return restore.Result{}, errors.New(a.Error)
 	}

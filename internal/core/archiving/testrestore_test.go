@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/core/archiving"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 )
 
 var errStore = errors.New("the store is away")
@@ -47,7 +47,7 @@ func newFakeNodes(t *testing.T, names ...string) *fakeNodes {
 				return restore.Result{}, fmt.Errorf("%w: x", restore.ErrDamaged)
 			}
 			if name == "cold" {
-				return restore.Result{}, fmt.Errorf("read x: %w", coldstorage.ErrOffline)
+				return restore.Result{}, fmt.Errorf("read x: %w", store.ErrOffline)
 			}
 			return restore.Result{Bytes: 7}, nil
 		}, func(err error) bool { return errors.Is(err, restore.ErrDamaged) })
@@ -78,7 +78,7 @@ func TestDelegateTestRestore(t *testing.T) {
 	}{
 		{"away unable good other", "unable app,good app", nil},
 		{"bad good", "bad app", restore.ErrDamaged},
-		{"cold good", "cold app", coldstorage.ErrOffline},
+		{"cold good", "cold app", store.ErrOffline},
 		{"away unable", "unable app", archiving.ErrNoTestRestoreNode},
 		{"", "", archiving.ErrNoTestRestoreNode},
 	} {

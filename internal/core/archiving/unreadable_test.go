@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/internal/sys/coldstorage"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -43,6 +42,6 @@ func TestRecoveryRemembersUnreadableDestinations(t *testing.T) {
 		"an outage":                 recovery(false, [2]error{errOutage}, [2]bool{}),
 		"a download finds damage":   recovery(false, [2]error{store.ErrDamaged}, [2]bool{true, false}),
 		"a comparison finds damage": recovery(true, [2]error{store.ErrDamaged}, [2]bool{true, false}),
-		"only the file is readable": recovery(true, [2]error{store.ErrDamaged, coldstorage.ErrOffline}, [2]bool{true, true}),
+		"only the file is readable": recovery(true, [2]error{store.ErrDamaged, store.ErrOffline}, [2]bool{true, true}),
 	}, testURL, secondURL)
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/fanout"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -117,7 +117,7 @@ func unknown(reason string) verdict { return verdict{State: api.ArchiveUnknown, 
 
 // summarize reduces a destination's full status to the state, reason and errors that the primary sends to
 // other nodes.
-func summarize(p api.ArchivePlace) verdict {
+func summarize(p api.ArchiveDestination) verdict {
 	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Retention: p.Retention,
 		Errors: map[string]string{}, Warnings: map[string]string{}}
 	for _, db := range p.Databases {
@@ -202,7 +202,7 @@ func (a *Archives) WatchPrimary(ctx context.Context) error {
 			a.pollVerdict(ctx, primary)
 		}
 		select {
-		case <-aligned.After(verdictPollInterval):
+		case <-coalesce.After(verdictPollInterval):
 		case <-ctx.Done():
 			return nil
 		}

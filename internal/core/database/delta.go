@@ -9,7 +9,7 @@ import (
 // publishDelta sends a logged transaction to the read replicas that subscribe to deltas. The second argument is
 // the WAL location at which the preceding transaction ends. The page checksums still describe that state,
 // because they are updated only after a transaction has been shipped.
-func (r *Primary) publishDelta(txn *walstream.Txn, before walstream.Place) {
+func (r *Primary) publishDelta(txn *walstream.Txn, before walstream.WALPosition) {
 	frame := before.Frame
 	if before.Salt != txn.Place.Salt {
 		frame = 0 // the WAL has restarted, so the previous images are in the database file

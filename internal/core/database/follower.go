@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -35,11 +35,11 @@ var errAnnounced = errors.New("a transaction must be pulled")
 // follower share it.
 type Upstream struct {
 	Epoch walstream.Epoch
-	Line  state.Line
+	Line  state.Timeline
 	// Now is a callback that returns the cluster's current timeline, which records the position at which each
 	// epoch starts. The Line field holds the timeline from the start of this term, and lacks databases added
 	// since. Line is used if the callback is nil.
-	Now     func() state.Line
+	Now     func() state.Timeline
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
 	// Sources returns the IDs of the nodes that a database can be copied from, in the order in which to try
@@ -290,7 +290,7 @@ func (f *Follower) undoFromLog(ctx context.Context) error {
 // With many databases, the cluster retains only a few terms, and cannot judge an older position. If the primary's
 // database has passed through the same content, nothing was lost. The timeline then accepts the position, and outdated
 // tells the caller to continue by comparing pages.
-func (f *Follower) settlingTimeline(ctx context.Context) (line state.Line, outdated bool, err error) {
+func (f *Follower) settlingTimeline(ctx context.Context) (line state.Timeline, outdated bool, err error) {
 	line, name := f.Upstream.timeline(), f.Database.Name
 	last, segments := f.Database.TXLog.Last(name), line.Segments(name)
 	if last.IsZero() || len(segments) == 0 || last.Epoch >= segments[len(segments)-1].Epoch || line.IsDeleted(name, last) {
@@ -306,7 +306,7 @@ func (f *Follower) settlingTimeline(ctx context.Context) (line state.Line, outda
 	if at.TXID < last.TXID {
 		return line, false, nil
 	}
-	return state.Line{}, true, nil
+	return state.Timeline{}, true, nil
 }
 
 // recognise asks the primary whether an unknown file at the replica's path is an earlier state of the database.
@@ -422,7 +422,7 @@ func (f *Follower) nextFileCheck(active bool) <-chan time.Time {
 	if !active {
 		intervals += (f.Database.OpenCount() - 1) / filesPerInterval
 	}
-	return aligned.AfterAmong(time.Duration(intervals)*fileCheckInterval, fileCheckStagger, f.Database.Name)
+	return coalesce.AfterAmong(time.Duration(intervals)*fileCheckInterval, fileCheckStagger, f.Database.Name)
 }
 
 // checkFile returns an error if another program has replaced or overwritten the replica. To stay fast, it

@@ -185,14 +185,14 @@ func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 		if !errors.Is(err, dbfile.ErrPromised) {
 			t.Errorf("a message was taken with %v", err)
 		}
-		err = s.d.PullFrom(t.Context(), 1, state.Line{}, primary.dial(), pull.Since{Database: "app", After: before})
+		err = s.d.PullFrom(t.Context(), 1, state.Timeline{}, primary.dial(), pull.Since{Database: "app", After: before})
 		if err == nil {
 			t.Error("a pull in the name of epoch 1 was done")
 		}
 		if last := s.d.TXLog.Last("app"); last != before {
 			t.Errorf("the log has %s", last)
 		}
-		testenv.Must(t, s.d.PullFrom(t.Context(), 2, state.Line{}, primary.dial(), pull.Since{Database: "app", After: before}))
+		testenv.Must(t, s.d.PullFrom(t.Context(), 2, state.Timeline{}, primary.dial(), pull.Since{Database: "app", After: before}))
 		if last := s.d.TXLog.Last("app"); last != primary.at(6) {
 			t.Errorf("pulled in the name of epoch 2 up to %s", last)
 		}
@@ -226,7 +226,7 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 	other.insertEach(app, 6)
 	at := other.at(6)
-	branched := state.Line{Terms: append(timelineOf().Terms, state.Term{Epoch: 2, Node: "n2", Start: map[string]state.Position{"app": at}})}
+	branched := state.Timeline{Terms: append(timelineOf().Terms, state.Term{Epoch: 2, Node: "n2", Start: map[string]state.Position{"app": at}})}
 	err = s.d.PullFrom(t.Context(), 1, branched, other.dial(), pull.Since{Database: "app", After: other.at(6)})
 	if !errors.Is(err, errOffTimeline) || s.d.TXLog.Last("app") != other.at(6) {
 		t.Errorf("off the line: %v, stands at %s", err, s.d.TXLog.Last("app"))

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
@@ -91,7 +91,7 @@ func (b *inbox) put(m arrival) (newest bool) {
 		b.recentBytes = decay*b.recentBytes + float64(m.Size())
 		b.recentCommits = decay*b.recentCommits + float64(walstream.CommitsBetween(h.Pre, h.Post))
 	}
-	nudge.Send(b.work)
+	notify.Signal(b.work)
 	return newest
 }
 
@@ -116,7 +116,7 @@ func (b *inbox) removeFirst() {
 		b.resumeLocked()
 	}
 	if len(b.queue) > 0 || b.missed {
-		nudge.Send(b.work)
+		notify.Signal(b.work)
 	}
 }
 
@@ -166,7 +166,7 @@ func (b *inbox) missLocked(until walstream.Position) {
 	if !b.missed || until.Compare(b.missedUntil) > 0 {
 		b.missed, b.missedUntil = true, until
 	}
-	nudge.Send(b.work)
+	notify.Signal(b.work)
 }
 
 // takeMissed returns the position up to which transactions must be pulled, and whether there are any.
@@ -200,7 +200,7 @@ func (b *inbox) heartbeat(pos, logged walstream.Position, beat Heartbeat) {
 		b.missLocked(b.awaited)
 	case age >= b.lateAfter:
 		b.lateAfter = 2 * age
-		nudge.Send(b.late)
+		notify.Signal(b.late)
 		return
 	default:
 		return

@@ -24,13 +24,13 @@ import (
 func (f *Follower) pull(ctx context.Context, until walstream.Position) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pullFrom(ctx, f.Upstream.Primary, until)
-	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnLine) && !unappliable(err) && !Unapplied(err) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnTimeline) && !unappliable(err) && !Unapplied(err) {
 		err = f.pullFromPeers(ctx, until, err)
 	}
-	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unappliable(err) {
+	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnTimeline) || unappliable(err) {
 		f.Database.Logger.Info("no log reaches back to this replica's position; repairing it page by page",
 			"database", f.Database.Name, "position", after, "reason", err)
-		if errors.Is(err, txlog.ErrNotOnLine) {
+		if errors.Is(err, txlog.ErrNotOnTimeline) {
 			f.Database.NoteRejected()
 		}
 		f.RequestRepair()
@@ -44,7 +44,7 @@ func (f *Follower) pull(ctx context.Context, until walstream.Position) error {
 //
 // An [Upstream] serves a single epoch, so the result never includes a later one. Once a later epoch has
 // started, the method returns the history saved at the start of the Upstream's epoch.
-func (t *Upstream) timeline() state.Line {
+func (t *Upstream) timeline() state.Timeline {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
 			return line
@@ -127,14 +127,14 @@ func (t *Upstream) client(node string) *pull.Client {
 // PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
 // applies them. It fails if the other node sends a commit that is not on the given timeline, such as one lost
 // in a failover.
-func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
+func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Timeline, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
 }
 
 // pullBy implements [Database.PullFrom]. It logs and applies another node's transactions, using the given
 // client.
-func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line state.Line, client *pull.Client,
+func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line state.Timeline, client *pull.Client,
 	query pull.Since) error {
 	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
 	defer cancel()
@@ -160,7 +160,7 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 // onTimeline reports whether position p belongs to the cluster's history, as opposed to a branch that a
 // failover discarded. The checksum in p may be zero, because a large transaction's checksum is known and
 // verified only after its pages are read.
-func onTimeline(line state.Line, name string, p walstream.Position) bool {
+func onTimeline(line state.Timeline, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end
 	}

@@ -14,7 +14,7 @@ import (
 // RebuildFromOlder recreates or repairs the file from another node's older replica and the local log, which must be on
 // the timeline. Unlike [Database.RestoreReplica], it keeps the log, because no reachable node has its newest commits. An
 // interruption leaves a replica that is behind its log, as any crash can.
-func (d *Database) RebuildFromOlder(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
+func (d *Database) RebuildFromOlder(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Timeline) error {
 	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
 	if err != nil {
 		return err

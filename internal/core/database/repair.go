@@ -145,7 +145,7 @@ func (f *Follower) seedFromArchive(ctx context.Context, lastResort bool) error {
 // the archive. That version is at the given position, and must meet two conditions:
 //   - It has no commit that a failover discarded.
 //   - It has every commit of this node that no failover discarded.
-func (d *Database) checkSource(line state.Line, at walstream.Position) error {
+func (d *Database) checkSource(line state.Timeline, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
@@ -162,7 +162,7 @@ func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 // RestoreReplica makes the replica equal to another node's. It fetches only the differing pages if a file
 // exists, and all pages otherwise. Data that only this node had is quarantined first.
 func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch, dial pull.Dialer,
-	line state.Line) error {
+	line state.Timeline) error {
 	_, err := d.Settle(ctx, line)
 	switch {
 	case errors.Is(err, dbfile.ErrAbsent):
@@ -180,7 +180,7 @@ func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch
 // The local checksums are cached, so they do not reveal damage on disk. The caller can list damaged pages in
 // found.Damaged, and repair always fetches those. If found is nil or [dbfile.Report.AllListed] is false, repair
 // first recomputes all checksums from the file.
-func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
+func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Timeline,
 	found *dbfile.Report) error {
 	damaged := 0 // Number of damaged pages in the database's status, for the log message below.
 	if found == nil {
@@ -262,7 +262,7 @@ func (d *Database) enterToCreate(ctx context.Context, authority walstream.Epoch)
 
 // createReplica copies the whole database from another node to create a replica that does not exist yet. The
 // file is built under a temporary name and renamed into place.
-func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
+func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Timeline) error {
 	done, err := d.FetchLimiter.Acquire(ctx)
 	if err != nil {
 		return err
@@ -356,7 +356,7 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 // fetch downloads another node's pages into a temporary file, resuming an interrupted download if there is one.
 // If the caller passes the checksums of the local pages, fetch downloads only the pages that differ. On
 // success, the caller must close the returned Spool.
-func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
+func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Timeline, have pull.Sums,
 	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
 	dir := d.spoolPath()
 	if err := errors.Join(os.MkdirAll(d.Dir, 0o700), d.CreateDirectory()); err != nil {
@@ -436,7 +436,7 @@ func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int
 // rebaseLog durably discards the database's logged transactions, and starts its log at the end of txn.
 func (d *Database) rebaseLog(ctx context.Context, txn *walstream.Txn) error {
 	base := txn.Header
-	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}
+	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.WALPosition{}
 	if err := d.TXLog.Base(&base); err != nil {
 		return fmt.Errorf("start log of %s at %s: %w", d.Name, base.Post, err)
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -28,7 +28,7 @@ func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan error {
 	f.repairMu.Lock()
 	f.pendingRepairs = append(f.pendingRepairs, repairRequest{found, done})
 	f.repairMu.Unlock()
-	nudge.Send(f.repairRequested)
+	notify.Signal(f.repairRequested)
 	return done
 }
 

@@ -183,7 +183,7 @@ func TestDivergedTailStaysWhileItCannotBeQuarantined(t *testing.T) {
 }
 
 func TestFollowerIgnoresTheTimelineOfALaterEpoch(t *testing.T) {
-	u := &Upstream{Epoch: 1, Line: timelineOf(), Now: func() state.Line { return timelineOf(dbtest.At(1, 1)) }}
+	u := &Upstream{Epoch: 1, Line: timelineOf(), Now: func() state.Timeline { return timelineOf(dbtest.At(1, 1)) }}
 	if newest := u.timeline().Newest(); newest != 1 {
 		t.Errorf("the timeline reaches epoch %d", newest)
 	}

@@ -20,7 +20,7 @@ func TestBegunAnewElsewhere(t *testing.T) {
 	anew := timelineOf(walstream.Position{})
 	early := timelineOf()
 	early.Terms = append(early.Terms, state.Term{Epoch: 2, Node: "n2"})
-	for name, line := range map[string]state.Line{"known": anew, "learned meanwhile": early} {
+	for name, line := range map[string]state.Timeline{"known": anew, "learned meanwhile": early} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old := newTestNode(t)
@@ -35,7 +35,7 @@ func TestBegunAnewElsewhere(t *testing.T) {
 			next.lead(2)
 			goal := next.d.TXLog.Last("app")
 			f := NewFollower(old.d, &Upstream{
-				Epoch: 2, Line: line, Now: func() state.Line { return anew }, Primary: "n2",
+				Epoch: 2, Line: line, Now: func() state.Timeline { return anew }, Primary: "n2",
 				Dial: func(string) pull.Dialer { return next.dial() }, Sources: func() []string { return []string{"n2"} },
 			})
 			ctx, cancel := context.WithCancel(t.Context())

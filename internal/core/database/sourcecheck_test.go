@@ -56,7 +56,7 @@ func TestOldPositionIsNotJudgedWithoutThePrimary(t *testing.T) {
 	t.Parallel()
 	s, _ := deposed(t)
 	line := timelineOf(s.at(2), dbtest.At(2, 9))
-	f := NewFollower(s.d, &Upstream{Epoch: 3, Line: state.Line{Terms: line.Terms[2:]},
+	f := NewFollower(s.d, &Upstream{Epoch: 3, Line: state.Timeline{Terms: line.Terms[2:]},
 		LookupChecksum: func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
 			return walstream.Position{}, errCheck
 		}})

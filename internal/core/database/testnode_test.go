@@ -239,7 +239,7 @@ func (s *testNode) dial() pull.Dialer {
 }
 
 // follow replicates from primary until readers see position goal.
-func (s *testNode) follow(primary *testNode, epoch walstream.Epoch, line state.Line, goal walstream.Position) {
+func (s *testNode) follow(primary *testNode, epoch walstream.Epoch, line state.Timeline, goal walstream.Position) {
 	s.t.Helper()
 	s.following(primary, epoch, line, func(*Follower) {
 		for s.reach(goal.TXID).Compare(goal) < 0 {
@@ -249,7 +249,7 @@ func (s *testNode) follow(primary *testNode, epoch walstream.Epoch, line state.L
 }
 
 // following replicates from the given primary until the do callback returns.
-func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line state.Line, do func(*Follower)) {
+func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line state.Timeline, do func(*Follower)) {
 	s.t.Helper()
 	f := NewFollower(s.d, &Upstream{
 		Epoch: epoch, Line: line, Primary: "n2",
@@ -339,7 +339,7 @@ func (s *testNode) wantRecord(want string) {
 //
 // It calls Settle, as a follower does. If candidate is true, it calls SettleCandidate, as a future primary
 // does.
-func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
+func (s *testNode) settle(line state.Timeline, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {
 		return s.d.SettleCandidate(s.t.Context(), line, 0, func(context.Context) bool { return false })
@@ -349,8 +349,8 @@ func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err err
 
 // timelineOf returns a timeline, the cluster's sequence of epochs, that starts with epoch 1. Each argument adds
 // the next epoch, which starts at that position.
-func timelineOf(starts ...walstream.Position) state.Line {
-	line := state.Line{Terms: []state.Term{{Epoch: 1, Node: "n1", Start: map[string]state.Position{"app": {}}}}}
+func timelineOf(starts ...walstream.Position) state.Timeline {
+	line := state.Timeline{Terms: []state.Term{{Epoch: 1, Node: "n1", Start: map[string]state.Position{"app": {}}}}}
 	for i, start := range starts {
 		line.Terms = append(line.Terms, state.Term{Epoch: uint64(i + 2), Node: "n2", Start: map[string]state.Position{"app": start}})
 	}

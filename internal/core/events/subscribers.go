@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // subscribers tracks the readers that follow commit events. Finding the tables that a commit touched takes
@@ -27,7 +27,7 @@ func (l *Log) Attend() (leave func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.count++; a.count == 1 {
-		nudge.Send(a.firstJoined)
+		notify.Signal(a.firstJoined)
 	}
 	return sync.OnceFunc(func() {
 		a.mu.Lock()

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // storage persists events across restarts. Only the writer's goroutine uses it.
@@ -67,7 +67,7 @@ func (w *writer) enqueue(e Event) {
 		// If more than maxLines events are waiting for the disk, drop the oldest.
 		w.pending = w.pending[max(0, len(w.pending)-w.maxLines):]
 	}
-	nudge.Send(w.wake)
+	notify.Signal(w.wake)
 }
 
 func (w *writer) drain() (events []Event, newest uint64, closed bool) {
@@ -141,7 +141,7 @@ func (w *writer) close() error {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	nudge.Send(w.wake)
+	notify.Signal(w.wake)
 	<-w.done
 	return w.err
 }

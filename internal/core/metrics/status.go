@@ -311,7 +311,7 @@ func (c *statusCollector) collectArchive(db api.ArchiveDatabase, set gauges) {
 	set(c.backlogAge, db.BacklogSeconds, db.Name)
 }
 
-func (c *statusCollector) collectDestination(p api.ArchivePlace, set gauges) {
+func (c *statusCollector) collectDestination(p api.ArchiveDestination, set gauges) {
 	for _, state := range archiveStates {
 		set(c.destState, boolToFloat(p.State == state), p.URL, string(state))
 	}

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -46,7 +46,7 @@ func (c *Syncer) awaitAdoption(ctx context.Context, term *role.Session, name str
 		if d := c.Databases.Known(name); d != nil {
 			d.Pacing.Hurry()
 			if d.Progress.NotCreated() {
-				nudge.Send(d.Retry)
+				notify.Signal(d.Retry)
 			}
 		}
 	}

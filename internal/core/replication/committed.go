@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -86,7 +86,7 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 		}
 		emitted = pos
 		// Align the sleep across databases, so that they wake together and one fsync can cover them all.
-		if !backoff.Until(ctx, aligned.After(every)) {
+		if !backoff.Until(ctx, coalesce.After(every)) {
 			return nil
 		}
 	}

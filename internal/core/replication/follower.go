@@ -75,7 +75,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	near := &proximity{dial: r.PullDialer}
 	l := &FollowerSession{follower: r, workers: map[string]*database.Follower{}, upstream: &database.Upstream{
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
-		Now:  func() state.Line { return r.Cluster.State().Line() },
+		Now:  func() state.Timeline { return r.Cluster.State().Line() },
 		Dial: r.PullDialer, Sources: func() []string { return near.order(ctx, r.LiveDataPeers(), t.Primary) },
 		MayMerge: r.mayMerge, Deltas: r.Config.Nonvoter,
 		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
@@ -115,7 +115,7 @@ func isArchived(s *state.State, name string) bool {
 
 // stayFenced closes all databases to writers and blocks until ctx is done. It is used while there is no
 // primary to follow.
-func (r *Follower) stayFenced(ctx context.Context, line state.Line) error {
+func (r *Follower) stayFenced(ctx context.Context, line state.Timeline) error {
 	r.Databases.Metrics.CountRoleChange(cluster.RoleFenced)
 	if err := r.Databases.Fence(ctx); err != nil && ctx.Err() == nil {
 		return err

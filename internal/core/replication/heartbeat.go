@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -116,7 +116,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 			interval = max(interval, openingHeartbeatInterval)
 		}
 		select {
-		case <-aligned.After(interval):
+		case <-coalesce.After(interval):
 		case <-changed:
 		case <-ctx.Done():
 			return

@@ -6,8 +6,8 @@ import (
 	"net"
 	"sync"
 
+	"github.com/lsnode/lsnode/cluster/bootstrapvote"
 	"github.com/lsnode/lsnode/cluster/discover"
-	"github.com/lsnode/lsnode/cluster/founding"
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
@@ -47,7 +47,7 @@ func VisitPeers[T any](ctx context.Context, token string, peers []string, method
 // PeerClusters returns the cluster ID of each peer that responds as a member, and the peers that have another token.
 func PeerClusters(ctx context.Context, token string, peers []string) (clusters map[string]string, otherToken []string) {
 	clusters = map[string]string{}
-	for _, v := range VisitPeers[founding.MeetAnswer](ctx, token, peers, founding.MethodMeet, struct{}{}) {
+	for _, v := range VisitPeers[bootstrapvote.MeetAnswer](ctx, token, peers, bootstrapvote.MethodMeet, struct{}{}) {
 		if errors.Is(secure.Explain(v.Err), secure.ErrKeyID) {
 			otherToken = append(otherToken, v.Peer)
 		} else if v.Response.Cluster != "" {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/node/api"
@@ -218,7 +218,7 @@ func (e *Exchange) Run(ctx context.Context, checkApplication func(context.Contex
 		}
 		select {
 		case <-changed:
-		case <-aligned.After(tick):
+		case <-coalesce.After(tick):
 		case <-ctx.Done():
 			return nil
 		}

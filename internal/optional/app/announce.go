@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -18,7 +18,7 @@ const announceInterval = time.Second
 func (a *Supervisor) Announce(ctx context.Context) error {
 	for {
 		a.Cluster.AnnounceApplication(a.announcement())
-		if !backoff.Until(ctx, aligned.After(announceInterval)) {
+		if !backoff.Until(ctx, coalesce.After(announceInterval)) {
 			return nil
 		}
 	}

@@ -55,7 +55,7 @@ func TestFailedStandbyIsEligibleAfterAWaitOrARestart(t *testing.T) {
 	f := newRestartFixture(t, func(c *config.Config) { c.ExecSupervise = true })
 	f.child.Restart(child.Program{Command: "exit 1"})
 	for i := range maxFailures {
-		f.child.Want(child.Life{Runs: true, Epoch: uint64(i)}) // a new epoch skips the back-off
+		f.child.Want(child.Goal{Runs: true, Epoch: uint64(i)}) // a new epoch skips the back-off
 		testenv.Eventually(t, "a failure", func() bool { return f.Status().Failures > i })
 	}
 	testenv.Must(t, f.child.Halt(t.Context()))

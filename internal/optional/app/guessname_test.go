@@ -85,7 +85,7 @@ func TestMaintenancePageUnderAVisitorsNameHoldsNoRequests(t *testing.T) {
 	t.Parallel()
 	s := newNamedSite(t, maintenancePage)
 	// A deploy on a standby must not make the name the only one that the check tries.
-	s.child.Want(child.Life{})
+	s.child.Want(child.Goal{})
 	testenv.Eventually(t, "the application stops", func() bool { return !s.isHealthy() })
 	s.recordBaseline(t.Context(), s.next)
 	s.startAgain(t)

@@ -127,7 +127,7 @@ func TestCheckRemembersHostsAndSkipsDeletedTenants(t *testing.T) {
 	for _, visitors := range [][]string{{"acme", "broken", "deleted"}, nil} {
 		a := newLoneSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})
 		end := a.Run(func() {})
-		a.child.Want(child.Life{Runs: true})
+		a.child.Want(child.Goal{Runs: true})
 		for _, tenant := range visitors {
 			testenv.Eventually(t, "the check fails", func() bool { return a.Status().Error != "" || a.isHealthy() })
 			a.origins.add(httptest.NewRequest("GET", "http://"+tenant+".example/", nil))
@@ -154,7 +154,7 @@ func TestCheckBorrowsHostsOfOtherNodes(t *testing.T) {
 	a.origins.ofPeers = func(context.Context) []origin { return []origin{{Host: "deleted.example"}, {Host: "shop.example"}} }
 	end := a.Run(func() {})
 	defer func() { _ = end() }()
-	a.child.Want(child.Life{Runs: true})
+	a.child.Want(child.Goal{Runs: true})
 	testenv.Eventually(t, "the check passes", a.isHealthy)
 	if a.recordBaseline(t.Context(), config.Config{Proxies: cfg.Proxies}); a.baseline.Load().Host != "shop.example" {
 		t.Errorf("the default check would use %+v", a.baseline.Load())

@@ -60,9 +60,9 @@ func (a *Supervisor) updateWorker(change func(*workerFacts)) {
 	}
 	switch {
 	case !w.facts.due() || !a.hasWorker():
-		w.child.Want(child.Life{})
+		w.child.Want(child.Goal{})
 	case a.child == nil || a.CanWrite(w.facts.epoch) && a.isHealthy():
-		w.child.Want(child.Life{Runs: true, Epoch: w.facts.epoch})
+		w.child.Want(child.Goal{Runs: true, Epoch: w.facts.epoch})
 	}
 }
 

@@ -88,7 +88,7 @@ const (
 // promote makes the application able to write in the given epoch, in which the databases have become writable. It
 // starts or restarts the application, unless --exec-restart=auto finds no connection that may stay read-only.
 func (a *Supervisor) promote(ctx context.Context, epoch uint64) {
-	life, began := child.Life{Runs: true, Epoch: epoch}, time.Now()
+	life, began := child.Goal{Runs: true, Epoch: epoch}, time.Now()
 	s, _ := a.child.State()
 	switch {
 	case a.child.Lives() == life:

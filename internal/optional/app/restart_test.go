@@ -57,7 +57,7 @@ func newRestartFixture(t *testing.T, changes ...func(*config.Config)) *restartFi
 	end := f.Run(func() {})
 	cfg.ExecOn = on
 	t.Cleanup(func() { _ = end() })
-	f.child.Want(child.Life{Runs: true})
+	f.child.Want(child.Goal{Runs: true})
 	testenv.Eventually(t, "the application runs", func() bool { return f.Status().State == api.ApplicationRunning })
 	return f
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/ledger"
 	"github.com/lsnode/lsnode/internal/optional/proxy"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -78,7 +78,7 @@ func (r *router) followLedger(ctx context.Context) error {
 		switch {
 		case r.few() || primary == r.Cluster.Self():
 		case primary == "" || r.form() != byNumber:
-			retry = aligned.After(time.Second)
+			retry = coalesce.After(time.Second)
 		case r.streamLedger(ctx, primary):
 			delay.Reset()
 			retry = time.After(ledgerInterval)

@@ -21,7 +21,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
@@ -340,11 +340,11 @@ func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Tim
 	for first := true; w.modified(name) || w.lagsBehindEarlier(name); first = false { // the application may remove the file meanwhile
 		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
 			timeout = adoptionTimeout
-			nudge.Send(d.Retry)
+			notify.Signal(d.Retry)
 		} else if d != nil && d.Progress.Opening() {
 			timeout = adoptionTimeout
 		} else if d != nil && first { // an import may have kept the database locked until now
-			nudge.Send(d.Retry)
+			notify.Signal(d.Retry)
 		}
 		limited, cancel := context.WithDeadline(ctx, began.Add(timeout))
 		err := w.flush(limited, name, true)

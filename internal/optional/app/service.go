@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // serviceProbeInterval is how often a node requests the health page of an application in its own service.
@@ -60,7 +60,7 @@ func (a *Supervisor) WatchService(ctx context.Context) error {
 		return nil
 	}
 	var probe serviceProbe
-	for backoff.Until(ctx, aligned.After(serviceProbeInterval)) {
+	for backoff.Until(ctx, coalesce.After(serviceProbeInterval)) {
 		url, origins := a.servicePage()
 		if url != probe.check.url {
 			probe = serviceProbe{check: healthCheck{url: url}}

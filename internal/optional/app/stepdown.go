@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 	"github.com/lsnode/lsnode/internal/optional/app/child"
 	"github.com/lsnode/lsnode/internal/sys/network"
 	"github.com/lsnode/lsnode/node/api"
@@ -64,7 +64,7 @@ func (a *Supervisor) stepDownWithoutRelease(ctx context.Context) {
 // logStepDown logs the result of [Supervisor.stepDown].
 func (a *Supervisor) logStepDown(cause string, err error) {
 	switch {
-	case errors.Is(err, gate.ErrDeposed): // There is no role left to hand over.
+	case errors.Is(err, autohandover.ErrDeposed): // There is no role left to hand over.
 	case err != nil:
 		a.Shared.Logger.Error(cause+", but this node stays primary", "reason", err)
 	default:
@@ -151,7 +151,7 @@ func (a *Supervisor) stepDown(ctx context.Context, handovers *cooldown) error {
 
 // checkGate returns an error unless a failing application may now end this node's term of the given epoch.
 func (a *Supervisor) checkGate(epoch uint64) error {
-	return gate.FailingApplication.Check(gate.Facts{State: a.Cluster.State(), Epoch: a.epoch(),
+	return autohandover.FailingApplication.Check(autohandover.Facts{State: a.Cluster.State(), Epoch: a.epoch(),
 		SoleVoter: a.Cluster.SoleVoter(), Stopping: a.intent.stopping.Load()}, epoch)
 }
 

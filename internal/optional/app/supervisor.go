@@ -123,21 +123,21 @@ func (a *Supervisor) restartsAtPromotion() bool {
 // In some configurations, the application restarts whenever the epoch in these parameters changes. If the node
 // is already a writable primary, initialLife includes the current epoch from the start. Adding it a moment
 // later would cause a needless restart.
-func (a *Supervisor) initialLife() child.Life {
+func (a *Supervisor) initialLife() child.Goal {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
 	}
-	return child.Life{Runs: true}
+	return child.Goal{Runs: true}
 }
 
 // lifeForTerm returns the desired state of the application process while this node is primary in session t. The
 // result is "stopped" if t is nil or has ended. Otherwise it is "running" and includes t's epoch, so that the
 // next promotion changes the value and restarts the application.
-func lifeForTerm(t *role.Session) child.Life {
+func lifeForTerm(t *role.Session) child.Goal {
 	if t == nil || t.Ctx.Err() != nil {
-		return child.Life{}
+		return child.Goal{}
 	}
-	return child.Life{Runs: true, Epoch: uint64(t.Epoch)}
+	return child.Goal{Runs: true, Epoch: uint64(t.Epoch)}
 }
 
 // CanWrite reports whether the local application is ready to write while this node is primary in the given
@@ -147,7 +147,7 @@ func lifeForTerm(t *role.Session) child.Life {
 // while the process for this epoch is running, or if the promotion has found that it needs no restart. Any other
 // application is always ready.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
-	return !a.perTerm() || epoch != 0 && a.intent.kept.Load() == epoch || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
+	return !a.perTerm() || epoch != 0 && a.intent.kept.Load() == epoch || a.child.Lives() == child.Goal{Runs: true, Epoch: epoch}
 }
 
 // Run supervises the application and the job worker in the background, if they are configured. The returned
@@ -279,7 +279,7 @@ func (a *Supervisor) Primary(ctx context.Context) {
 		return
 	case !a.perTerm():
 	case a.Config.ExecOn == config.ExecPrimary:
-		defer a.child.Want(child.Life{})
+		defer a.child.Want(child.Goal{})
 		defer a.stopDaemons()
 	default:
 		select {
@@ -328,7 +328,7 @@ func (a *Supervisor) Resume() {
 	// The node may lose the primary role just as the application is started. Check again afterward, so that the
 	// application does not keep running on a follower.
 	if a.child.Want(life); lifeForTerm(t) != life {
-		a.child.Want(child.Life{})
+		a.child.Want(child.Goal{})
 	}
 }
 

@@ -35,7 +35,7 @@ func TestWrites(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.child.Run(ctx) }()
-		for _, life := range []child.Life{{Runs: true}, lifeForTerm(term(t.Context(), 5)), lifeForTerm(term(t.Context(), 8))} {
+		for _, life := range []child.Goal{{Runs: true}, lifeForTerm(term(t.Context(), 5)), lifeForTerm(term(t.Context(), 8))} {
 			a.child.Want(life)
 			if a.child.Lives() != life && a.CanWrite(life.Epoch) != c.always {
 				t.Errorf("%+v: it has writes before it lives %+v", c, life)
@@ -54,7 +54,7 @@ func TestWrites(t *testing.T) {
 	}
 	over, end := context.WithCancel(t.Context())
 	end()
-	if got := lifeForTerm(term(over, 5)); got != (child.Life{}) {
+	if got := lifeForTerm(term(over, 5)); got != (child.Goal{}) {
 		t.Errorf("a life for a term that has ended: %+v", got)
 	}
 }

@@ -202,7 +202,7 @@ func (a *Supervisor) restartKept(ctx context.Context, epoch uint64) (failed int)
 	a.Shared.Logger.Warn("restarting the application, because its writes have failed since the promotion; " +
 		"it probably needs --exec-restart promote")
 	defer a.pause(ctx, restartDrainTimeout)()
-	a.child.Want(child.Life{Runs: true, Epoch: epoch})
+	a.child.Want(child.Goal{Runs: true, Epoch: epoch})
 	_, failed = a.writes.in(epoch)
 	return failed
 }

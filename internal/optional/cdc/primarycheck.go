@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/optional/cdc/sink"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -112,7 +112,7 @@ func (s *senders) checkPrimary(ctx context.Context) {
 		var poll <-chan time.Time
 		if len(specs) > 0 {
 			s.queryPrimary(ctx, specs)
-			poll = aligned.After(primaryCheckInterval)
+			poll = coalesce.After(primaryCheckInterval)
 		}
 		select {
 		case <-ctx.Done():

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
 	"github.com/lsnode/lsnode/internal/optional/cdc/sink"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -98,7 +98,7 @@ func (s *senders) Send(ctx context.Context) error {
 		}
 		var poll <-chan time.Time
 		if wanted {
-			poll = aligned.After(primaryPollInterval)
+			poll = coalesce.After(primaryPollInterval)
 		}
 		select {
 		case <-ctx.Done():

@@ -100,7 +100,7 @@ func (s *Service) survived(ctx context.Context, name string, after walstream.TXI
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	err := s.WaitVisible(ctx, name, at)
-	if errors.Is(err, api.ErrLineLost) {
+	if errors.Is(err, api.ErrCommitLost) {
 		return survivalBefore(s.Cluster.State().Line(), name, after, at), nil
 	}
 	if errors.Is(err, api.ErrUnconfirmed) {
@@ -120,7 +120,7 @@ func (s *Service) survived(ctx context.Context, name string, after walstream.TXI
 //
 // Losing that position does not mean that the commits were lost. The request may have committed more than once, and
 // the position may include later commits of other writers.
-func survivalBefore(line state.Line, name string, after walstream.TXID, lost walstream.Position) survival {
+func survivalBefore(line state.Timeline, name string, after walstream.TXID, lost walstream.Position) survival {
 	if last, kept := line.BranchPoint(name, lost.Epoch); kept && last.TXID > after {
 		return survivedUnknown
 	}

@@ -122,7 +122,7 @@ func TestSurvivalOfCommitsBeforeLostPosition(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		line := state.Line{Terms: []state.Term{
+		line := state.Timeline{Terms: []state.Term{
 			{Epoch: 2, Start: map[string]walstream.Position{"app": at(1, 5)}},
 			{Epoch: 3, Start: map[string]walstream.Position{"app": tt.inherited}},
 		}}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 // It never calls read otherwise, because a store charges for requests. It returns when ctx is done, or when read returns
 // the zero time, which means that there is no such clock.
 func (c *Clock) Consult(ctx context.Context, read func(context.Context) (name string, now time.Time, err error)) {
-	for backoff.Until(ctx, aligned.After(jumpPollInterval)) {
+	for backoff.Until(ctx, coalesce.After(jumpPollInterval)) {
 		for wrong := c.CheckJump(); wrong != nil; wrong = c.CheckHost() {
 			if name, remote, err := read(ctx); err == nil { // after an error, CheckJump keeps reporting the jump
 				if remote.IsZero() {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
-	"github.com/lsnode/lsnode/archive/store/exchange"
+	"github.com/lsnode/lsnode/archive/store/httpstore"
 	"github.com/lsnode/lsnode/internal/sys/httpclient"
 )
 
@@ -101,7 +101,7 @@ func TestFirstRetryAvoidsDeadConnections(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindGateway(t, c.http2, func(t *testing.T, g *gateway) {
-				client := &exchange.Client{Next: &httpclient.Pool{New: g.client}, Timeout: exchange.Timeout,
+				client := &httpstore.Client{Next: &httpclient.Pool{New: g.client}, Timeout: httpstore.Timeout,
 					Kind: func(*http.Request) store.Kind { return store.KindGet }}
 				var warm sync.WaitGroup
 				for range 4 {

@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -94,7 +94,7 @@ func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64
 		select {
 		case <-ctx.Done():
 			return
-		case <-aligned.After(wait):
+		case <-coalesce.After(wait):
 		}
 		now, usedNow, waitedNow := time.Now(), cpuTime(), late()
 		process.Lock()

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -33,7 +33,7 @@ func (m *DirtySet) Add(d *database.Database) {
 	m.mu.Lock()
 	m.all = append(m.all, d)
 	m.mu.Unlock()
-	nudge.Send(m.wake)
+	notify.Signal(m.wake)
 }
 
 // drain empties the set and returns its databases. A later commit adds its database again.

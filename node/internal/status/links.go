@@ -7,11 +7,11 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/links"
+	"github.com/lsnode/lsnode/node/internal/connectivity"
 )
 
 // brokenLinks returns the links that are broken between live voters, as pairs of indexes of nodes.
-func brokenLinks(nodes []api.Node, broken []links.Link) (pairs [][2]int) {
+func brokenLinks(nodes []api.Node, broken []connectivity.Link) (pairs [][2]int) {
 	liveVoter := func(id string) int {
 		return slices.IndexFunc(nodes, func(n api.Node) bool { return n.ID == id && n.Voter && n.Alive })
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/internal/links"
+	"github.com/lsnode/lsnode/node/internal/connectivity"
 )
 
 func TestBrokenLinksLowerMayFail(t *testing.T) {
@@ -34,9 +34,9 @@ func TestBrokenLinksLowerMayFail(t *testing.T) {
 		if c.archiveVotes {
 			st.Archive.Vote = &api.ArchiveVote{State: api.VoteReady, MayFail: 1}
 		}
-		var broken []links.Link
+		var broken []connectivity.Link
 		for pair := range strings.FieldsSeq(c.broken) {
-			broken = append(broken, links.Link{From: pair[:1], To: pair[1:]})
+			broken = append(broken, connectivity.Link{From: pair[:1], To: pair[1:]})
 		}
 		st = Assess(st, Facts{BrokenLinks: broken})
 		if st.Voters.MayFail != c.mayFail || len(st.Problems) != c.problems+len(c.dead) || c.archiveVotes && st.Archive.Vote.MayFail != c.mayFail {

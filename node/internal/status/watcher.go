@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/core/archiving"
 	"github.com/lsnode/lsnode/internal/core/events"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -112,7 +112,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-aligned.After(pollInterval):
+		case <-coalesce.After(pollInterval):
 		}
 	}
 }

@@ -63,7 +63,7 @@ const (
 // capturedPlace replaces the transaction's location in the primary's WAL, which would add a fifth to a small
 // delta. Followers only use the location to distinguish applications' commits from lsnode's own, which have
 // none. The value matches no file on any host.
-var capturedPlace = walstream.Place{Device: math.MaxInt64, Inode: math.MaxUint64}
+var capturedPlace = walstream.WALPosition{Device: math.MaxInt64, Inode: math.MaxUint64}
 
 // entry describes one page of a delta.
 type entry struct {
@@ -76,7 +76,7 @@ func appendHeader(b []byte, h *walstream.Header, entries []entry) []byte {
 	if h.Uncounted {
 		flags |= flagUncounted
 	}
-	if h.Place != (walstream.Place{}) {
+	if h.Place != (walstream.WALPosition{}) {
 		flags |= flagCaptured
 	}
 	for _, v := range []uint64{

@@ -151,7 +151,7 @@ func TestRoundTrip(t *testing.T) {
 func TestHeaderKeepsWhatFollowersCount(t *testing.T) {
 	d := newDatabase(wiretest.Seeded(t), 512, 2)
 	x := d.txn(2, d.shifted(1, 1))
-	x.Uncounted, x.Place, x.Post.Epoch = true, walstream.Place{Inode: 5, Frame: 9}, 8
+	x.Uncounted, x.Place, x.Post.Epoch = true, walstream.WALPosition{Inode: 5, Frame: 9}, 8
 	got, err := d.rebuild(encode(t, x, d.read))
 	if err != nil {
 		t.Fatal(err)

@@ -101,5 +101,5 @@ func (l *MemLog) after(p walstream.Position) ([]LoggedTxn, error) {
 			return slices.Clone(l.Txns[i+1:]), nil
 		}
 	}
-	return nil, fmt.Errorf("%w: %v", txlog.ErrNotOnLine, p)
+	return nil, fmt.Errorf("%w: %v", txlog.ErrNotOnTimeline, p)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
-	"github.com/lsnode/lsnode/internal/core/stores"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -47,11 +47,11 @@ func nonEmptyURLs(urls []archiveURL) (all []string) {
 
 // archiveDestinations returns the status of each store that the archive is written to. If a.Places is empty,
 // there is a single store, and its status is built from the archive's overall status.
-func archiveDestinations(a api.Archive) []api.ArchivePlace {
+func archiveDestinations(a api.Archive) []api.ArchiveDestination {
 	if len(a.Places) > 0 {
 		return a.Places
 	}
-	return []api.ArchivePlace{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases, Retention: a.Retention}}
+	return []api.ArchiveDestination{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases, Retention: a.Retention}}
 }
 
 // archiveFlags specify the archive to use when a command is not given a URL, and the keys to decrypt it.
@@ -129,7 +129,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	}
 	var all []*archiveLocation
 	for _, name := range names {
-		places = slices.DeleteFunc(places, func(p restore.Place) bool { return slices.Contains(f.silent, p.URL) })
+		places = slices.DeleteFunc(places, func(p restore.Destination) bool { return slices.Contains(f.silent, p.URL) })
 		in := places
 		if !inspect {
 			in = held.Places(places, name)
@@ -161,7 +161,7 @@ func noArchiveError(name string) error {
 
 // databaseURLs lists the URL of an archived database for each kind of store.
 func databaseURLs(name string) string {
-	return stores.List(func(k stores.Kind) string { return k.URL + "/" + name })
+	return storeurl.ListKinds(func(k storeurl.Kind) string { return k.URL + "/" + name })
 }
 
 // errEmptyArchive indicates that an archive URL is readable but holds no backups. This is harmless for a new
@@ -175,7 +175,7 @@ const nameHintTimeout = 5 * time.Second
 // withDatabaseNames extends err, a "database not found" error, with a list of the databases in the given
 // archive destinations. It returns err unchanged if it cannot list any database, or if the list includes the
 // requested name.
-func (a *app) withDatabaseNames(err error, name string, places []restore.Place) error {
+func (a *app) withDatabaseNames(err error, name string, places []restore.Destination) error {
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
 	defer cancel()
 	search := restore.Search{Timeout: restore.ShortPatience}
@@ -198,7 +198,7 @@ func (a *app) withSiblingNames(err error, url string, options open.Options) erro
 	if !walstream.ValidName(name) {
 		return err
 	}
-	return a.withDatabaseNames(err, name, []restore.Place{{URL: above.String(),
+	return a.withDatabaseNames(err, name, []restore.Destination{{URL: above.String(),
 		Open: func(ctx context.Context) (store.Store, error) { return above.Open(ctx, options) }}})
 }
 
@@ -213,7 +213,7 @@ func (a *app) resolveWithNotice(url string, options open.Options) (*archiveLocat
 		return nil, err
 	}
 	found, errs := restore.Query(a.ctx, restore.Search{OnWait: a.noteWaiting}, places,
-		func(ctx context.Context, _ restore.Place) (*archiveLocation, bool, error) {
+		func(ctx context.Context, _ restore.Destination) (*archiveLocation, bool, error) {
 			p, err := resolveLocation(ctx, url, options)
 			return p, false, err
 		})
@@ -221,13 +221,13 @@ func (a *app) resolveWithNotice(url string, options open.Options) (*archiveLocat
 }
 
 // parseDestinations parses urls into archive destinations without contacting them.
-func parseDestinations(urls []string, options open.Options) (places []restore.Place, err error) {
+func parseDestinations(urls []string, options open.Options) (places []restore.Destination, err error) {
 	for _, url := range urls {
 		at, err := open.Parse(url)
 		if err != nil {
 			return nil, usagef("%w", err) // Omit the URL: it may contain a secret.
 		}
-		places = append(places, restore.Place{URL: at.String(),
+		places = append(places, restore.Destination{URL: at.String(),
 			Open: func(ctx context.Context) (store.Store, error) { return at.Open(ctx, options) }})
 	}
 	return places, nil
@@ -235,7 +235,7 @@ func parseDestinations(urls []string, options open.Options) (places []restore.Pl
 
 // newestLocation picks the archive destination that can restore the database closest to the requested point in
 // its history. If some destinations fail, it tells the user and picks among the rest.
-func (a *app) newestLocation(search restore.Search, places []restore.Place, name string,
+func (a *app) newestLocation(search restore.Search, places []restore.Destination, name string,
 	target restore.Target) (*archiveLocation, error) {
 	point, rest, err := search.Newest(a.ctx, places, name, target)
 	if err != nil {
@@ -251,7 +251,7 @@ func (a *app) newestLocation(search restore.Search, places []restore.Place, name
 
 // firstWithData returns the first readable destination that holds any epoch of the database, so that a
 // database that cannot be restored can still be inspected. If there is none, it returns restoreErr.
-func (a *app) firstWithData(places []restore.Place, name string, restoreErr error) (*archiveLocation, error) {
+func (a *app) firstWithData(places []restore.Destination, name string, restoreErr error) (*archiveLocation, error) {
 	for _, p := range places {
 		st, err := p.Open(a.ctx)
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lsnode/lsnode/internal/core/stores"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 )
 
 // cli defines the command line for the parser library kong. Its field names and tags declare the commands
@@ -161,7 +161,7 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 		kong.Writers(a.out, a.err),
 		kong.Resolvers(a.settings),
 		kong.Vars{
-			"archive_urls":  stores.List(func(k stores.Kind) string { return k.URL + k.Options }),
+			"archive_urls":  storeurl.ListKinds(func(k storeurl.Kind) string { return k.URL + k.Options }),
 			"database_urls": databaseURLs("DATABASE"),
 		},
 		kong.Bind(a),

@@ -67,7 +67,7 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 // A two-host cluster can use the archive's object store as a third voter. This archive voter keeps a log of
 // commits that may not be archived yet. The returned sources include that log only with --promote, which turns
 // the restored file into a writable database.
-func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
+func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Destination, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}
 	if c.URL != "" && !walstream.ValidName(c.URL) {
@@ -76,7 +76,7 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 			return "", nil, usagef("%w", err) // Omit the URL: it may contain a secret.
 		}
 		_, name := at.Split()
-		return cmp.Or(name, "replica"), []livecopy.Place{{URL: at.String(),
+		return cmp.Or(name, "replica"), []livecopy.Destination{{URL: at.String(),
 			Open: func(ctx context.Context) (*restore.Source, error) {
 				p, err := resolveLocation(ctx, c.URL, options)
 				if err == nil {
@@ -103,7 +103,7 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 		places = held.Places(places, c.URL)
 	}
 	for _, p := range places {
-		all = append(all, livecopy.Place{URL: p.URL, Open: func(ctx context.Context) (*restore.Source, error) {
+		all = append(all, livecopy.Destination{URL: p.URL, Open: func(ctx context.Context) (*restore.Source, error) {
 			st, err := p.Open(ctx)
 			if err != nil {
 				return nil, err

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/setup"
-	"github.com/lsnode/lsnode/internal/core/stores"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -88,7 +88,7 @@ func (f *archiveFlags) defaultToInstalled(a *app, named string) {
 		f.Identity = a.installedSetting("archive-identity")
 	}
 	service := a.installedEnvironment()
-	for _, kind := range stores.All {
+	for _, kind := range storeurl.Kinds {
 		replaceVariables(kind, service)
 	}
 }
@@ -113,7 +113,7 @@ func (a *app) inheritedArchive() (urls []string, installed bool) {
 // The object stores' libraries read credentials from the environment. A mixture of the user's and the
 // service's credentials would be invalid, so the old variables are removed first. AWS_CA_BUNDLE is not a
 // credential and is not removed.
-func replaceVariables(kind stores.Kind, entries []string) {
+func replaceVariables(kind storeurl.Kind, entries []string) {
 	entries = slices.DeleteFunc(slices.Clone(entries), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
 		return !kind.ReadsVariable(name)

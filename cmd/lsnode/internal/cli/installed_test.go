@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/core/stores"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -173,7 +173,7 @@ func TestHelpListsEveryStore(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"run", "restore"} {
 		help := call(t, nil, nil, command, "--help").out
-		for _, kind := range stores.All {
+		for _, kind := range storeurl.Kinds {
 			if !strings.Contains(help, kind.URL) {
 				t.Errorf("%s --help lacks %s", command, kind.URL)
 			}

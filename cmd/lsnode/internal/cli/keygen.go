@@ -7,7 +7,6 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
-	"github.com/lsnode/lsnode/internal/sys/capability"
 )
 
 type archiveKeygenCmd struct {
@@ -39,7 +38,7 @@ type identityFlag struct {
 // archived without encryption. Such data may be forged, because anyone with write access to the store can
 // create it without a key.
 func (a *app) warnIfUnencrypted(st store.Store, plan *restore.Plan) error {
-	s, ok := capability.Find[capability.Decryption](st)
+	s, ok := store.FindCapability[store.Decryption](st)
 	if !ok {
 		return nil
 	}

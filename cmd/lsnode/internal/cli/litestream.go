@@ -82,7 +82,7 @@ func (a *app) warnOfSharedPrefix(p *archiveLocation) {
 
 // findLitestream03 returns an error that describes the first replica of Litestream 0.3 among the destinations, or nil.
 // It only serves to explain another error, so it ignores failed requests.
-func (a *app) findLitestream03(places []restore.Place) error {
+func (a *app) findLitestream03(places []restore.Destination) error {
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
 	defer cancel()
 	for _, p := range places {

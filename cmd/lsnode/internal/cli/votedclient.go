@@ -18,7 +18,7 @@ type voted struct {
 }
 
 // Places returns places unchanged.
-func (voted) Places(places []restore.Place, _ string) []restore.Place { return places }
+func (voted) Places(places []restore.Destination, _ string) []restore.Destination { return places }
 
 // Holds always returns false. Client-only builds cannot read the commits that an archive stores when it acts as
 // a voter.

@@ -20,12 +20,11 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/internal/core/archiving"
 	"github.com/lsnode/lsnode/internal/core/replication"
 	declared "github.com/lsnode/lsnode/internal/core/settings"
-	"github.com/lsnode/lsnode/internal/core/stores"
 	"github.com/lsnode/lsnode/internal/core/traits"
-	"github.com/lsnode/lsnode/internal/sys/s3region"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/walstream"
@@ -56,7 +55,7 @@ func (v view) inheritedArchive(ctx context.Context, cfg node.Config) (archive de
 func (v view) affectsArchive(p servicePlan) bool {
 	return !v.installed.member || v.installed.fresh || slices.ContainsFunc(p.changed, func(key string) bool {
 		if key == "environment" { // the host's own URL can contain any variable
-			return !p.applicationEnv && (p.config.Archive != "" || v.changesVariable(stores.ReadsVariable))
+			return !p.applicationEnv && (p.config.Archive != "" || v.changesVariable(storeurl.ReadsVariable))
 		}
 		return key == "user" || traits.Has(key, traits.ArchiveAccess)
 	})
@@ -238,7 +237,7 @@ func ProbeArchive(ctx context.Context, url, token string) (found Probe, _ error)
 	if err == nil {
 		found.Names, err = archivedNames(ctx, st)
 	}
-	if wrong, ok := errors.AsType[*s3region.Error](err); ok {
+	if wrong, ok := errors.AsType[*store.RegionError](err); ok {
 		return found, wrong
 	}
 	if err == nil && len(found.Names) == 0 && token != "" { // members and --adopt-archive pass no token

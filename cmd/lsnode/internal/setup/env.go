@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lsnode/lsnode/internal/core/stores"
+	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/internal/core/traits"
 )
 
@@ -20,7 +20,7 @@ var runtimeVariable = regexp.MustCompile(`^(COMMAND|GO(DEBUG|GC|MAXPROCS|MEMLIMI
 // and text is the configuration.
 func (h host) nodeReads(name string, keys []string, text string) bool {
 	return runtimeVariable.MatchString(name) ||
-		stores.ReadsVariable(name) && slices.Contains(keys, "archive") ||
+		storeurl.ReadsVariable(name) && slices.Contains(keys, "archive") ||
 		strings.Contains(text, "${"+name+"}") ||
 		slices.ContainsFunc(h.cli.Flags, func(flag string) bool { return h.cli.EnvName(flag) == name }) ||
 		slices.ContainsFunc(keys, func(key string) bool { return traits.Has(key, traits.Hook) })

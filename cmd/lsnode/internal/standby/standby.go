@@ -89,7 +89,7 @@ func (s *Standby) Status(context.Context) api.Status {
 			state, in.Error = api.ArchiveFailing, place.Err.Error()
 			archive.State, db.Error = state, in.Error
 		}
-		archive.Places = append(archive.Places, api.ArchivePlace{URL: place.URL, State: state,
+		archive.Places = append(archive.Places, api.ArchiveDestination{URL: place.URL, State: state,
 			Databases: []api.ArchiveDatabase{in}})
 	}
 	archive.URL, archive.Databases = archive.Places[0].URL, archive.Places[0].Databases

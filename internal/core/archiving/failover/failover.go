@@ -48,9 +48,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/core/gate"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -76,8 +76,8 @@ type Cluster interface {
 type Watcher struct {
 	Cluster Cluster
 	Logger  *slog.Logger
-	// Facts returns the current input of [gate.ArchiveFailover].
-	Facts func() gate.Facts
+	// Facts returns the current input of [autohandover.ArchiveFailover].
+	Facts func() autohandover.Facts
 	// Stalled reports whether this node is primary, commits have waited too long, and nothing was uploaded meanwhile.
 	Stalled func() bool
 	// TestHost returns nil if another host could take over, and has just written to the same archive.
@@ -92,7 +92,7 @@ type Watcher struct {
 func (w *Watcher) Run(ctx context.Context) {
 	pause := backoff.Backoff{Min: firstPause, Max: longestPause}
 	var next time.Time
-	for backoff.Until(ctx, aligned.After(pollInterval)) {
+	for backoff.Until(ctx, coalesce.After(pollInterval)) {
 		if epoch := w.Cluster.State().Primary.Epoch; !w.due(epoch) {
 			pause.Reset()
 			next = time.Time{}
@@ -107,7 +107,7 @@ func (w *Watcher) Run(ctx context.Context) {
 
 // due reports whether stalled uploads may end this node's term of the given epoch.
 func (w *Watcher) due(epoch uint64) bool {
-	return gate.ArchiveFailover.Check(w.Facts(), epoch) == nil && w.Stalled()
+	return autohandover.ArchiveFailover.Check(w.Facts(), epoch) == nil && w.Stalled()
 }
 
 // failOver runs one round of tests, and switches over if they call for it.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/internal/core/gate"
+	"github.com/lsnode/lsnode/internal/core/autohandover"
 )
 
 // stuckCluster is a cluster whose switchovers all fail.
@@ -82,8 +82,8 @@ func TestWatcherChoosesWhenAndWhereToMove(t *testing.T) {
 				cluster := &stuckCluster{began: time.Now(), state: state.State{Primary: state.Primary{Node: "a", Epoch: 1},
 					Nodes: map[string]state.Node{"a": {ID: "a"}, "b": {ID: "b", Priority: 1}, "c": {ID: "c"}}}}
 				w := &Watcher{Cluster: cluster, Logger: slog.New(slog.DiscardHandler), Stalled: func() bool { return true },
-					Facts: func() gate.Facts {
-						return gate.Facts{State: cluster.State(), Epoch: cluster.state.Primary.Epoch, SoleVoter: cluster.SoleVoter()}
+					Facts: func() autohandover.Facts {
+						return autohandover.Facts{State: cluster.State(), Epoch: cluster.state.Primary.Epoch, SoleVoter: cluster.SoleVoter()}
 					},
 					TestHost:    func(context.Context, string) error { return nil },
 					AccessError: func(context.Context) error { return errors.New("denied") }}
@@ -106,7 +106,7 @@ func TestHostsAreTestedOnlyDuringAStall(t *testing.T) {
 		minute := func() int { return int(time.Since(began).Minutes()) }
 		cluster := &stuckCluster{state: state.State{Primary: state.Primary{Epoch: 1}, Nodes: map[string]state.Node{"b": {ID: "b"}}}}
 		w := &Watcher{Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
-			Facts:    func() gate.Facts { return gate.Facts{State: cluster.State(), Epoch: 1} },
+			Facts:    func() autohandover.Facts { return autohandover.Facts{State: cluster.State(), Epoch: 1} },
 			Stalled:  func() bool { return minute() != 1 },
 			TestHost: func(context.Context, string) error { rounds[minute()]++; return errors.New("denied") }}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -27,7 +27,7 @@ import (
 // The caller sets *repair if the replica must be rebuilt. Fetch then rebuilds it from the archive plus those
 // commits, and clears *repair. Fetch also rebuilds the replica if the commits do not continue from this node's
 // position.
-func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Line,
+func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Timeline,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{
 		Database: d.Name, Tail: v.Cluster.Held()[d.Name], Key: v.Cluster.State().ArchiveVoter().Key,
@@ -48,7 +48,7 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 	if !*repair {
 		err := d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.TXLog.Last(d.Name),
 			Until: target.Position})
-		if !errors.Is(err, txlog.ErrTruncated) && !errors.Is(err, txlog.ErrNotOnLine) {
+		if !errors.Is(err, txlog.ErrTruncated) && !errors.Is(err, txlog.ErrNotOnTimeline) {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ type Restorer struct {
 //
 // A two-host cluster can store its latest commits in the archive voter, before they are archived. A restore
 // from the wrapped destinations includes those commits.
-func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
+func (r Restorer) Places(places []restore.Destination, db string) []restore.Destination {
 	places = slices.Clone(places)
 	for i, p := range places {
 		places[i].Open = func(ctx context.Context) (store.Store, error) {
@@ -116,7 +116,7 @@ var errDiscontinuous = errors.New("the commits do not continue from the end of t
 // Databases returns the sorted names of the databases that have recent commits in the archive voter, a two-host
 // cluster's third voter. The list can include databases that the archive lacks entirely. It searches all given
 // archive destinations, except those that cannot be opened.
-func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
+func Databases(ctx context.Context, places []restore.Destination) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)
 		if err != nil {

@@ -129,7 +129,7 @@ func TestRestoresUnarchived(t *testing.T) {
 	l.commit(14)
 	l.checkRestore(14, restore.Target{})
 	l.checkRestore(12, restore.Target{TXID: 12})
-	places := []restore.Place{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}
+	places := []restore.Destination{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}
 	if names, err := Databases(t.Context(), places); err != nil || !slices.Equal(names, []string{"app"}) {
 		t.Errorf("the vote holds %q, %v", names, err)
 	}

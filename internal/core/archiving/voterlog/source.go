@@ -258,7 +258,7 @@ func (r *tailLog) Records(db string, after walstream.Position) iter.Seq2[[]byte,
 				continue
 			}
 			if at != after {
-				yield(nil, txlog.ErrNotOnLine)
+				yield(nil, txlog.ErrNotOnTimeline)
 				return
 			}
 			if !yield(record.encoded, nil) {

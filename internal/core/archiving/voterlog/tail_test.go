@@ -164,7 +164,7 @@ func TestHoldsLog(t *testing.T) {
 	r := &tailLog{ctx: t.Context(), s: b.source()}
 	other := at[2]
 	other.Checksum++
-	if _, err := records(r, other); !errors.Is(err, txlog.ErrNotOnLine) {
+	if _, err := records(r, other); !errors.Is(err, txlog.ErrNotOnTimeline) {
 		t.Errorf("after another content: %v", err)
 	}
 	if _, err := records(&tailLog{ctx: t.Context(), s: &Source{Database: "app", Tail: archivevoter.Tail{Archived: at[1]}}}, at[0]); !errors.Is(err, txlog.ErrTruncated) {

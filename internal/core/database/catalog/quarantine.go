@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 // quarantinePollInterval is how often to check the quarantine directory for changes.
@@ -48,7 +48,7 @@ func (s *Set) WatchQuarantine(ctx context.Context) error {
 				d.RefreshQuarantined()
 			}
 		}
-		if !backoff.Until(ctx, aligned.After(quarantinePollInterval)) {
+		if !backoff.Until(ctx, coalesce.After(quarantinePollInterval)) {
 			return nil
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/dbname"
-	"github.com/lsnode/lsnode/internal/core/ownership"
+	"github.com/lsnode/lsnode/internal/core/rootowned"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/volume"
@@ -254,7 +254,7 @@ func (r *Registry) createDirectoryOf(path string) error {
 	if r.Volumes.Check(path) != nil {
 		return nil
 	}
-	return ownership.MkdirAll(filepath.Dir(path))
+	return rootowned.MkdirAll(filepath.Dir(path))
 }
 
 // AssignPaths is like [Registry.Path] for many databases, but writes the registry only once. It skips those that fail,

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/node/config"
 )
 
@@ -68,7 +68,7 @@ func (r *Registry) scanAllLocked() error {
 	w.failure.Store(&err)
 	if err != nil {
 		w.folders = nil // so that the scan is repeated
-		nudge.Send(w.due)
+		notify.Signal(w.due)
 	}
 	return err
 }

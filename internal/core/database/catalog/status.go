@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/core/ownership"
+	"github.com/lsnode/lsnode/internal/core/rootowned"
 	"github.com/lsnode/lsnode/node/api"
 )
 
 // Status returns the status of each database in the set. It then lists the files and directories that were
 // found by scanning but cannot be replicated.
 func (s *Set) Status(now time.Time) (all []api.Database) {
-	advisor := ownership.New(s.Config.DataDir)
+	advisor := rootowned.New(s.Config.DataDir)
 	all = slices.Grow(all, len(s.All()))
 	for _, d := range s.All() {
 		one := d.Progress.Status(d.Name, d.Path, now)

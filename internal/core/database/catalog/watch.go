@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/inotify"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -65,7 +65,7 @@ func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
 			log.Warn("cannot scan for databases", "directory", r.watched, "error", err)
 		}
 		if !r.watch.complete() {
-			if !backoff.Until(ctx, aligned.After(directoryPoll)) {
+			if !backoff.Until(ctx, coalesce.After(directoryPoll)) {
 				return nil
 			}
 			continue
@@ -158,7 +158,7 @@ func (r *Registry) handleEventLocked(wd int32, mask uint32, name string) error {
 	switch {
 	case mask&unix.IN_Q_OVERFLOW != 0, watched && len(folder) == 0 && mask&(unix.IN_IGNORED|unix.IN_MOVE_SELF) != 0:
 		// Events were lost, or the directory itself is gone. Any file may have been replaced.
-		nudge.Send(w.due)
+		notify.Signal(w.due)
 		defer r.nominateAll()
 		return r.scanAllLocked()
 	case !watched:
@@ -167,7 +167,7 @@ func (r *Registry) handleEventLocked(wd int32, mask uint32, name string) error {
 			return r.scanAllLocked() // records which directory is unreadable
 		}
 	case mask&removedEvents != 0 && (config.DatabaseFile(name) || mask&unix.IN_ISDIR != 0 || r.rejects(folder, name)):
-		nudge.Send(w.due)
+		notify.Signal(w.due)
 	}
 	return nil
 }
@@ -191,6 +191,6 @@ func (w *folderWatch) addLocked(folder []string, path string) {
 	case len(folder) > 0 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EACCES)):
 	default: // fs.inotify.max_user_watches was reached, for example
 		w.folders = nil
-		nudge.Send(w.due)
+		notify.Signal(w.due)
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestInUseFirst(t *testing.T) {
-	now, place := time.Unix(1e9, 0), walstream.Place{Frame: 1}
+	now, place := time.Unix(1e9, 0), walstream.WALPosition{Frame: 1}
 	logs := map[string]walstream.Header{
 		"an hour ago":    {Kind: walstream.KindPages, Place: place, Time: now.Add(-time.Hour)},
 		"by a failover":  {Kind: walstream.KindEpoch, Place: place, Time: now},

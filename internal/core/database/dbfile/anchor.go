@@ -20,24 +20,24 @@ type walAnchor struct{ point atomic.Pointer[anchorPoint] }
 
 type anchorPoint struct {
 	position walstream.Position
-	place    walstream.Place
+	place    walstream.WALPosition
 }
 
 // at returns the location of the given position, if that is the anchored one.
-func (a *walAnchor) at(position walstream.Position) (walstream.Place, bool) {
+func (a *walAnchor) at(position walstream.Position) (walstream.WALPosition, bool) {
 	if p := a.point.Load(); p != nil && p.position == position {
 		return p.place, true
 	}
-	return walstream.Place{}, false
+	return walstream.WALPosition{}, false
 }
 
 // Anchor records that the open file had exactly the content of a log position when its WAL ended at place.
-func (d *Database) Anchor(position walstream.Position, place walstream.Place) {
+func (d *Database) Anchor(position walstream.Position, place walstream.WALPosition) {
 	d.inspect.anchor.point.Store(&anchorPoint{position, place})
 }
 
 // AnchoredPlace returns the WAL location that [Database.Anchor] has recorded for a log record, or else the logged one.
-func (d *Database) AnchoredPlace(last walstream.Header) walstream.Place {
+func (d *Database) AnchoredPlace(last walstream.Header) walstream.WALPosition {
 	if place, ok := d.inspect.anchor.at(last.Post); ok {
 		return place
 	}
@@ -56,7 +56,7 @@ func (d *Database) anchorAtFence(end walstream.Position) {
 //
 // It ignores the anchor if another process has written the main file. Such a file is read in full anyway. If it had
 // passed a spot check first, its changes would count as damage, and be overwritten without a copy in the quarantine.
-func (in *inspector) capturedPlace(ctx context.Context, last walstream.Header) (walstream.Place, error) {
+func (in *inspector) capturedPlace(ctx context.Context, last walstream.Header) (walstream.WALPosition, error) {
 	if place, ok := in.anchor.at(last.Post); ok {
 		if touched, err := in.file.StillTouched(); err == nil && !touched {
 			return place, nil

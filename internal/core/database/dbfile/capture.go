@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/guard"
 	"github.com/lsnode/lsnode/internal/core/database/reconcile"
 	"github.com/lsnode/lsnode/internal/core/events"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
@@ -93,10 +93,10 @@ func (d *Database) AcceptCurrentFile(ctx context.Context) error {
 }
 
 // WALEnd returns the current end of the WAL.
-func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
+func (d *Database) WALEnd(ctx context.Context) (walstream.WALPosition, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
-		return walstream.Place{}, err
+		return walstream.WALPosition{}, err
 	}
 	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
 }
@@ -268,7 +268,7 @@ func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstr
 	}
 	return capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
-		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
+		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: coalesce.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
 		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },
 		FileAtStart: func() bool { return w.Sole && d.SoleWAL.stamps.stillEmptied(d.File, last.Post) },

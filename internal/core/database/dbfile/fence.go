@@ -217,7 +217,7 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 // Just before it allows writes to a read-only file, Unfence runs the callback under the write lock. The
 // callback reports whether this node may still act as primary. If the callback returns false, Unfence returns
 // [ErrDeposed].
-func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
+func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.WALPosition, lifted bool, err error) {
 	d.Handover.openedAt.Store(Clock())
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
 		return place, false, err
@@ -244,7 +244,7 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 
 // liftFence clears the fence mark and releases the write lock. A file with unexplained pages stays recorded as
 // modified outside SQLite, so that it is read in full and quarantined when the node steps down.
-func (d *Database) liftFence(ctx context.Context) (walstream.Place, error) {
+func (d *Database) liftFence(ctx context.Context) (walstream.WALPosition, error) {
 	place, err := d.replica.Unfence(ctx)
 	if err != nil {
 		return place, err

@@ -72,7 +72,7 @@ func (l *History) countLost(from, last walstream.Position) (count uint64, exact 
 			return count, false
 		}
 		exact = exact && !txn.Uncounted
-		if txn.Kind == walstream.KindPages && txn.Place == (walstream.Place{}) {
+		if txn.Kind == walstream.KindPages && txn.Place == (walstream.WALPosition{}) {
 			count--
 		}
 	}

@@ -55,7 +55,7 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 // logUnusable reports whether err means that the log cannot bring the file up to date.
 func logUnusable(err error) bool {
 	return slices.ContainsFunc([]error{
-		txlog.ErrNotOnLine, txlog.ErrTruncated, apply.ErrChecksum, apply.ErrPageSize, apply.ErrNotOneLine,
+		txlog.ErrNotOnTimeline, txlog.ErrTruncated, apply.ErrChecksum, apply.ErrPageSize, apply.ErrNotOneLine,
 	}, func(why error) bool { return errors.Is(err, why) })
 }
 

@@ -85,7 +85,7 @@ func (d *Database) restoreLostTail(ctx context.Context, last walstream.Header) (
 // readLostTail returns the committed frames after the end of the WAL, and the checksums that their pages had at the
 // logged place. Frames beyond that place need valid checksums. It returns nil unless the frames reach that place.
 func (in *inspector) readLostTail(h sqlitefile.IndexHeader,
-	logged walstream.Place) (tail []sqlitefile.FrameHeader, sums map[uint32]walstream.Checksum) {
+	logged walstream.WALPosition) (tail []sqlitefile.FrameHeader, sums map[uint32]walstream.Checksum) {
 	raw := make([]byte, sqlitefile.FrameHeaderSize+in.file.PageSize())
 	page, end := raw[sqlitefile.FrameHeaderSize:], h.MaxFrame
 	sums = map[uint32]walstream.Checksum{}

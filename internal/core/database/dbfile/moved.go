@@ -23,7 +23,7 @@ import (
 
 // currentPlace returns the WAL location of the last logged commit. If the open file is a copy of the one from which
 // that commit was read, and has a copy of its WAL, the result refers to the open file.
-func (in *inspector) currentPlace(ctx context.Context, last walstream.Header) (walstream.Place, error) {
+func (in *inspector) currentPlace(ctx context.Context, last walstream.Header) (walstream.WALPosition, error) {
 	p, table := last.Place, in.tableAt(last.Post)
 	was := sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	if table == nil || was.SameFile(in.file.Identity()) {
@@ -46,7 +46,7 @@ func (in *inspector) currentPlace(ctx context.Context, last walstream.Header) (w
 }
 
 // hasWALOf reports whether the open WAL is the one to which p refers, or a copy of it.
-func (in *inspector) hasWALOf(ctx context.Context, p walstream.Place) (bool, error) {
+func (in *inspector) hasWALOf(ctx context.Context, p walstream.WALPosition) (bool, error) {
 	header, err := in.file.Header(ctx)
 	return err == nil && header.Salt != sqlitefile.Salt{} && header.Salt == p.Salt, err
 }

@@ -250,14 +250,14 @@ func (d *Database) observeMismatch(ctx context.Context, s *observation) (err err
 
 // LastOnTimeline returns the newest position in the database's log that is also on the given timeline. A
 // timeline is the cluster's history of epochs.
-func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
+func (d *Database) LastOnTimeline(line state.Timeline) walstream.Position {
 	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
 // LastOnTimelineOf returns the newest position in the named database's transaction log that has survived all
 // failovers, or zero if there is none. The "line" argument is the cluster's timeline, which records the
 // surviving commits. The search runs backward from the position "last".
-func (s *Shared) LastOnTimelineOf(line state.Line, name string, last walstream.Position) walstream.Position {
+func (s *Shared) LastOnTimelineOf(line state.Timeline, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})
 	})

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/quarantine"
 	"github.com/lsnode/lsnode/internal/core/database/reconcile"
 	"github.com/lsnode/lsnode/internal/core/events"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/space"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -68,7 +68,7 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
 	d.RefreshQuarantined()
-	nudge.Send(d.Quarantined)
+	notify.Signal(d.Quarantined)
 	d.Counts.Quarantined.Add(float64(entry.Commits()))
 	d.Events.Add(events.Event{
 		Type: events.Quarantine, Database: d.Name, Epoch: entry.Epoch, Commits: entry.Commits(), Reason: "saved in " + path,

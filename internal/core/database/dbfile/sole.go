@@ -90,7 +90,7 @@ func (s soleSink) describe(sum walstream.Checksum) (api.Code, string) {
 	switch {
 	case d.replica.Record().Odd, d.SoleWAL.overwrittenSince(s.last.Post):
 		return "", "the file was overwritten"
-	case place != (walstream.Place{}) && place.Inode != d.File.Identity().Inode, d.recreated:
+	case place != (walstream.WALPosition{}) && place.Inode != d.File.Identity().Inode, d.recreated:
 		return "", "the file was replaced"
 	case d.state.get().Finding == reconcile.LostWAL, s.lostWAL:
 		return api.CodeCommitsLost, "the file lost its WAL"

@@ -28,7 +28,7 @@ func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.T
 	}
 	err = d.History.replayInto(table)
 	switch {
-	case errors.Is(err, txlog.ErrNotOnLine), errors.Is(err, txlog.ErrTruncated):
+	case errors.Is(err, txlog.ErrNotOnTimeline), errors.Is(err, txlog.ErrTruncated):
 		table.Reset()
 		return table, nil
 	case err != nil:

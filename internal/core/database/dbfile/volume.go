@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/core/ownership"
+	"github.com/lsnode/lsnode/internal/core/rootowned"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -40,7 +40,7 @@ func (d *Database) CreateDirectory() error {
 	if err := d.CheckVolume(); err != nil {
 		return err
 	}
-	if err := ownership.MkdirAll(filepath.Dir(d.Path)); err != nil {
+	if err := rootowned.MkdirAll(filepath.Dir(d.Path)); err != nil {
 		return fmt.Errorf("create replica directory: %w", err)
 	}
 	return nil

@@ -53,8 +53,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -120,7 +120,7 @@ func (d *Disks) Run(ctx context.Context, announce func(full bool)) error {
 	for ctx.Err() == nil {
 		d.startProbes()
 		announce(d.Full())
-		backoff.Until(ctx, aligned.After(ProbeInterval))
+		backoff.Until(ctx, coalesce.After(ProbeInterval))
 	}
 	return nil
 }

@@ -20,8 +20,8 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
 const (
@@ -365,7 +365,7 @@ func (c *Client) runGuard(ctx context.Context, group *cgroup) error {
 	go func() { ended <- cmd.Wait() }()
 	for suspect := false; ; {
 		// After a pause of the whole host, a healthy guard's heartbeat is old too, so check a second time.
-		check := aligned.After(heartbeatTimeout)
+		check := coalesce.After(heartbeatTimeout)
 		if suspect {
 			check = time.After(idlePollInterval + pollInterval)
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -87,10 +87,10 @@ func (t *Tracker) BeginTerm(epoch uint64) (end func()) {
 	began := time.Now()
 	t.member.Store(true)
 	t.term.Store(&term{Began: began, epoch: epoch})
-	nudge.Send(t.termChanged)
+	notify.Signal(t.termChanged)
 	return func() {
 		t.term.Store(&term{Began: began, Ended: time.Now(), epoch: epoch})
-		nudge.Send(t.termChanged)
+		notify.Signal(t.termChanged)
 	}
 }
 
@@ -107,7 +107,7 @@ func (t *Tracker) Run(ctx context.Context) {
 		}
 		var poll <-chan time.Time
 		if !t.refresh(ctx, list) {
-			poll = aligned.After(pollInterval)
+			poll = coalesce.After(pollInterval)
 		}
 		backoff.Throttle(ctx, time.Since(began))
 		select {

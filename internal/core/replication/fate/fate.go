@@ -26,7 +26,7 @@ const (
 
 // View is a node's knowledge of one database.
 type View struct {
-	Line     state.Line
+	Line     state.Timeline
 	Database string
 	Has      walstream.Position // the last commit that the node has
 	// Current means that Has includes every commit that was made before the client's request.

@@ -15,11 +15,11 @@ func TestFate(t *testing.T) {
 	term := func(epoch uint64, from walstream.Position) state.Term {
 		return state.Term{Epoch: epoch, Start: map[string]state.Position{"app": from}}
 	}
-	whole := state.Line{Terms: []state.Term{term(1, walstream.Position{}), term(2, at(1, 10)), term(4, at(2, 20))}}
-	trimmed := state.Line{Terms: whole.Terms[2:]}
-	deleted := state.Line{Terms: whole.Terms, Deleted: map[string]state.Position{"app": {Epoch: 4, TXID: 22}}}
+	whole := state.Timeline{Terms: []state.Term{term(1, walstream.Position{}), term(2, at(1, 10)), term(4, at(2, 20))}}
+	trimmed := state.Timeline{Terms: whole.Terms[2:]}
+	deleted := state.Timeline{Terms: whole.Terms, Deleted: map[string]state.Position{"app": {Epoch: 4, TXID: 22}}}
 	for name, tt := range map[string]struct {
-		line    state.Line
+		line    state.Timeline
 		current bool
 		commit  walstream.Position
 		want    Fate
@@ -29,13 +29,13 @@ func TestFate(t *testing.T) {
 		"survived two failovers":            {whole, false, at(1, 10), Kept},
 		"not received yet":                  {whole, false, at(4, 26), Pending},
 		"of a primary that is not known":    {whole, false, at(5, 26), Pending},
-		"before the node knows any primary": {state.Line{}, false, at(5, 26), Pending},
+		"before the node knows any primary": {state.Timeline{}, false, at(5, 26), Pending},
 		"after the end of its epoch":        {whole, false, at(2, 21), Lost},
 		"of an epoch without a primary":     {whole, false, at(3, 21), Lost},
 		"ahead of a current node":           {whole, true, at(5, 26), Lost},
 		"of a deleted database":             {deleted, false, at(4, 22), Lost},
-		"deleted before a trimmed timeline": {state.Line{Terms: trimmed.Terms, Deleted: deleted.Deleted}, false, at(1, 10), Lost},
-		"before a complete timeline":        {state.Line{Terms: []state.Term{term(4, walstream.Position{})}}, false, at(1, 10), Lost},
+		"deleted before a trimmed timeline": {state.Timeline{Terms: trimmed.Terms, Deleted: deleted.Deleted}, false, at(1, 10), Lost},
+		"before a complete timeline":        {state.Timeline{Terms: []state.Term{term(4, walstream.Position{})}}, false, at(1, 10), Lost},
 		"before a trimmed timeline":         {trimmed, false, at(1, 10), Forgotten},
 		"lost within a trimmed timeline":    {trimmed, false, at(2, 21), Lost},
 	} {

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/disk"
 	"github.com/lsnode/lsnode/internal/core/metrics"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -125,7 +125,7 @@ const primarySampleInterval = 2 * time.Second
 
 // SamplePrimary records when there last was a primary, until ctx is done.
 func (r *Roles) SamplePrimary(ctx context.Context) error {
-	for backoff.Until(ctx, aligned.After(primarySampleInterval)) {
+	for backoff.Until(ctx, coalesce.After(primarySampleInterval)) {
 		r.WithoutPrimary()
 	}
 	return nil

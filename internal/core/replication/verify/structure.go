@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/structure"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -90,7 +90,7 @@ func (v *Verifier) auditStructure(ctx context.Context, d *database.Database) err
 // RepeatFindings checks malformed and rolled-back databases when they are due, until ctx is done. It works on any role and
 // without the audit, because only a node's own check can clear its finding.
 func (v *Verifier) RepeatFindings(ctx context.Context) error {
-	for backoff.Until(ctx, aligned.After(repeatPoll)) {
+	for backoff.Until(ctx, coalesce.After(repeatPoll)) {
 		for _, d := range v.Databases.All() {
 			v.observeNewSchema(ctx, d)
 			if !d.Structure.RepeatDue() || v.Stopping() {

@@ -55,10 +55,10 @@ func (e *Ended) Error() string {
 	return fmt.Sprintf("the application exited with status %d", e.Status)
 }
 
-// A Life value describes whether the application should run. The zero value means stopped. Changing from one
-// running Life to another restarts the application, so setting the Epoch field forces a restart at each
+// A Goal value describes whether the application should run. The zero value means stopped. Changing from one
+// running Goal to another restarts the application, so setting the Epoch field forces a restart at each
 // promotion.
-type Life struct {
+type Goal struct {
 	Runs bool
 	// Epoch is the epoch in which this node is primary. Passing a different value to [Child.Want] restarts the
 	// application. Epoch is 0 if the application process is not tied to one term as primary.
@@ -70,10 +70,10 @@ type Child struct {
 	config Config
 
 	mu     sync.Mutex
-	wanted Life // desired state of the application, as last passed to Want; guarded by mu
+	wanted Goal // desired state of the application, as last passed to Want; guarded by mu
 	// The current field holds the settings that the running application was started with, as passed to
 	// [Child.Want]. It is zero if the application is not running, and is guarded by mu.
-	current Life
+	current Goal
 	group   int     // the application's process group while any of its processes is running, or 0; guarded by mu
 	program Program // how to start the application the next time; guarded by mu
 	// state is the status that [Child.State] returns, except for the Wanted field, which that method computes.
@@ -104,15 +104,15 @@ func New(config Config) *Child {
 
 // Want sets the desired state of the application: whether it should run, and for which epoch. [Child.Run] then
 // starts, restarts or stops the application to match. Want does not block.
-func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
+func (c *Child) Want(life Goal) { c.set(func() { c.wanted = life }) }
 
-// The Lives method returns the [Life] value with which the running application was started. It returns the zero
+// The Lives method returns the [Goal] value with which the running application was started. It returns the zero
 // value if the application is not running, or if [Child.Want] or [Child.Restart] has asked it to stop.
-func (c *Child) Lives() Life {
+func (c *Child) Lives() Goal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current != c.wanted || c.state.Applied != c.state.Restarts {
-		return Life{}
+		return Goal{}
 	}
 	return c.current
 }
@@ -120,7 +120,7 @@ func (c *Child) Lives() Life {
 // Halt stops the application and waits until all its processes have exited. If ctx is done first, it
 // returns an error that wraps ctx's cause.
 func (c *Child) Halt(ctx context.Context) error {
-	c.Want(Life{})
+	c.Want(Goal{})
 	for {
 		up, change := c.isUp()
 		if !up {
@@ -150,7 +150,7 @@ func (c *Child) isUp() (up bool, change <-chan struct{}) {
 // request is the desired state of the application: whether it should run, for which epoch, and how many
 // restarts have been requested so far. Any change to it stops the current process.
 type request struct {
-	life        Life
+	life        Goal
 	restarts    uint64
 	stopDaemons bool // see [Child.StopWithDaemons]
 }
@@ -261,7 +261,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		<-p.ended
 		return exit{cause: stopped}
 	}
-	defer c.set(func() { c.group, c.current, c.state.PID, c.state.Since = 0, Life{}, 0, time.Now() })
+	defer c.set(func() { c.group, c.current, c.state.PID, c.state.Since = 0, Goal{}, 0, time.Now() })
 	c.config.Group(p.pid)
 	defer c.config.Group(0)
 	p.release()

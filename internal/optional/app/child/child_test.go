@@ -83,7 +83,7 @@ func TestRunsWhileWanted(t *testing.T) {
 		t.Errorf("unwanted it runs: %q", got)
 	}
 	for i := range 2 {
-		b.c.Want(Life{Runs: true})
+		b.c.Want(Goal{Runs: true})
 		b.eventually("it runs again", func() bool { return strings.Count(b.notes(), "up") == i+1 })
 		if b.group.Load() == 0 {
 			t.Error("nobody knows its group")
@@ -106,15 +106,15 @@ func TestRestartsForAnotherLife(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	b := newFixture(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
-	first, second := Life{Runs: true}, Life{Runs: true, Epoch: 7}
+	first, second := Goal{Runs: true}, Goal{Runs: true, Epoch: 7}
 	b.c.Want(first)
 	b.awaitLine("up")
 	if got := b.c.Lives(); got != first {
 		t.Errorf("it lives %+v, want %+v", got, first)
 	}
-	b.c.Want(Life{})
+	b.c.Want(Goal{})
 	b.c.Want(second)
-	if got := b.c.Lives(); got != (Life{}) {
+	if got := b.c.Lives(); got != (Goal{}) {
 		t.Errorf("it is about to end and lives %+v", got)
 	}
 	b.eventually("it has its second life", func() bool { return b.c.Lives() == second })
@@ -134,7 +134,7 @@ func TestRestartsForAnotherLife(t *testing.T) {
 func TestEndsByItself(t *testing.T) {
 	for command, want := range map[string]int{"exit 0": 0, "exit 3": 3, "kill -KILL $$": 137} {
 		b := newFixture(t, 0, command)
-		b.c.Want(Life{Runs: true})
+		b.c.Want(Goal{Runs: true})
 		var ended *Ended
 		if err := b.wait(); !errors.As(err, &ended) || ended.Status != want {
 			t.Errorf("%s: %v, want status %d", command, err, want)
@@ -145,7 +145,7 @@ func TestEndsByItself(t *testing.T) {
 func TestEndsWhenAsked(t *testing.T) {
 	for trap, want := range map[string]int{"trap 'exit 0' TERM;": 0, "trap 'exit 4' TERM;": 4, "": 0} {
 		b := newFixture(t, 0, trap+loop)
-		b.c.Want(Life{Runs: true})
+		b.c.Want(Goal{Runs: true})
 		b.awaitLine("up")
 		b.stop()
 		err := b.wait()
@@ -159,7 +159,7 @@ func TestEndsWhenAsked(t *testing.T) {
 // An application that ignores SIGTERM is killed after the grace period, together with its child processes.
 func TestIsKilledAfterGrace(t *testing.T) {
 	b := newFixture(t, 50*time.Millisecond, "trap '' TERM; sleep 1000 & echo $! >> $notes; "+loop)
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	b.awaitLine("up")
 	group := int(b.group.Load())
 	b.halt()
@@ -177,7 +177,7 @@ func TestIsKilledAfterGrace(t *testing.T) {
 // returns.
 func TestLeavesNothingBehind(t *testing.T) {
 	b := newFixture(t, 0, "sh -c 'trap \"sleep 0.1; echo late >> $1; exit 0\" TERM; echo up >> $1; while :; do sleep 0.01; done' sh $notes & while ! test -s $notes; do sleep 0.01; done; exit 5")
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	var ended *Ended
 	if err := b.wait(); !errors.As(err, &ended) || ended.Status != 5 {
 		t.Errorf("%v, want status 5", err)
@@ -189,7 +189,7 @@ func TestLeavesNothingBehind(t *testing.T) {
 
 func TestSignalsArePassedOn(t *testing.T) {
 	b := newFixture(t, 0, "trap 'echo usr1 >> $notes' USR1; trap 'echo hup >> $notes' HUP; "+loop)
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	b.awaitLine("up")
 	for _, s := range []syscall.Signal{syscall.SIGUSR1, syscall.SIGHUP} {
 		if err := syscall.Kill(os.Getpid(), s); err != nil {
@@ -220,7 +220,7 @@ func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 // Halt cancels a start of the application that is about to happen.
 func TestHaltBeforeStart(t *testing.T) {
 	c := New(Config{Command: "true"})
-	c.Want(Life{Runs: true})
+	c.Want(Goal{Runs: true})
 	req, program, _ := c.next()
 	if err := c.Halt(t.Context()); err != nil {
 		t.Fatal(err)
@@ -234,7 +234,7 @@ func TestHaltBeforeStart(t *testing.T) {
 func TestInterruptedNodeStopsTheApplicationWithSIGINT(t *testing.T) {
 	const command = "trap 'echo int; exit' INT; trap 'echo term; exit' TERM; echo up; while :; do sleep 0.01; done"
 	c := New(Config{Command: command, Grace: time.Hour, Supervise: true})
-	c.Want(Life{Runs: true})
+	c.Want(Goal{Runs: true})
 	req, program, _ := c.next()
 	ctx, stop := context.WithCancel(t.Context())
 	signals, ended := make(chan os.Signal), make(chan exit, 1)

@@ -12,7 +12,7 @@ import (
 // period. It does not block, but [Child.Halt] and the application's next start wait for the daemons.
 func (c *Child) StopWithDaemons() {
 	c.set(func() {
-		c.wanted = Life{}
+		c.wanted = Goal{}
 		if len(c.daemons.origins) > 0 && !c.daemons.due() {
 			c.daemons.deadline = time.Now().Add(c.config.Grace)
 		}

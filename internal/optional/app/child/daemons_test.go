@@ -15,7 +15,7 @@ func TestStopWithDaemons(t *testing.T) {
 	testenv.Tool(t, "setsid", "prlimit")
 	stop := func(b *fixture) { b.c.StopWithDaemons(); b.halt() }
 	nextRun := func(b *fixture) {
-		b.c.Want(Life{Runs: true, Epoch: 2})
+		b.c.Want(Goal{Runs: true, Epoch: 2})
 		b.eventually("the next run", func() bool { return strings.Count(b.notes(), "up") == 2 })
 	}
 	afterManyRuns := func(b *fixture) {
@@ -49,7 +49,7 @@ func TestStopWithDaemons(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, c.grace, "[ -s $notes ] || ("+c.prefix+` setsid -f sh -c "echo \$\$ >> $notes; exec sleep 100" >/dev/null 2>&1)
 				until [ -s $notes ]; do sleep 0.01; done; `+loop)
-			b.c.Want(Life{Runs: true})
+			b.c.Want(Goal{Runs: true})
 			b.awaitLine("up")
 			pid, err := strconv.Atoi(strings.Fields(b.notes())[0])
 			testenv.Must(t, err)

@@ -50,7 +50,7 @@ func TestWorkerGetsNoticeOfAPlannedKill(t *testing.T) {
 		until wait; do :; done'`
 	b := runChild(t, Config{Command: command, Grace: time.Hour, Supervise: true, Worker: true})
 	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
-	b.c.Want(Life{})
+	b.c.Want(Goal{})
 	b.awaitState("the launcher's signal", func(s State) bool { return s.Output() == "up\nsignaled\n" })
 	time.Sleep(200 * time.Millisecond) // no event shows that a signal is withheld
 	if s, _ := b.c.State(); s.Output() != "up\nsignaled\n" {
@@ -66,7 +66,7 @@ func TestCanceledKillLeavesTheWorkerAlone(t *testing.T) {
 	for _, cancelAfter := range []time.Duration{0, delay - proctree.Notice/2} {
 		synctest.Test(t, func(t *testing.T) {
 			c := New(Config{Command: "work", Worker: true})
-			c.Want(Life{Runs: true})
+			c.Want(Goal{Runs: true})
 			cancel := c.KillAfter(delay)
 			time.Sleep(cancelAfter)
 			cancel()

@@ -41,7 +41,7 @@ func TestStopsProcessesOutsideTheGroup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, c.grace, c.command+" until [ -s $notes ]; do sleep 0.01; done; "+loop)
-			b.c.Want(Life{Runs: true})
+			b.c.Want(Goal{Runs: true})
 			b.awaitLine("up")
 			pid, err := strconv.Atoi(strings.Fields(b.notes())[0])
 			if err != nil {
@@ -64,7 +64,7 @@ func TestProcessManagerStopsItsOwnChildren(t *testing.T) {
 	testenv.Tool(t, "setsid")
 	b := newFixture(t, time.Hour, `(trap 'trap "" TERM; sleep 0.1; kill -USR1 $!; wait; exit' TERM
 		setsid sh -c "trap 'echo graceful >> $notes; exit' USR1; `+loop+`" & wait) & wait`)
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	b.awaitLine("up")
 	b.halt()
 	if got := b.notes(); got != "up\ngraceful\n" {
@@ -88,7 +88,7 @@ func TestEachProcessGetsOneSIGTERM(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t, time.Hour, server+c.shell)
-			b.c.Want(Life{Runs: true})
+			b.c.Want(Goal{Runs: true})
 			b.awaitLine("ready")
 			c.end(b)
 			if got, want := b.notes(), "up\nready\nsignal\ncleaning\nclean\n"; got != want {
@@ -100,7 +100,7 @@ func TestEachProcessGetsOneSIGTERM(t *testing.T) {
 
 func TestOrphanThatStartsDuringAStopGetsSIGTERM(t *testing.T) {
 	b := newFixture(t, time.Hour, "trap 'trap - TERM; sleep 100 & exit' TERM; "+loop)
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	b.awaitLine("up")
 	b.halt()
 }

@@ -21,7 +21,7 @@ func runChild(t *testing.T, config Config) *fixture {
 	}()
 	b.stop = stop
 	t.Cleanup(func() { stop(); <-done })
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	return b
 }
 
@@ -38,7 +38,7 @@ func TestRestartsAfterForwardedSignal(t *testing.T) {
 	}{{"", syscall.SIGHUP}, {"", syscall.SIGUSR2}, {"trap 'exit 0' HUP;", syscall.SIGHUP}} {
 		t.Run(c.trap+c.signal.String(), func(t *testing.T) {
 			b := newFixture(t, 0, c.trap+"echo up >> $notes; while :; do sleep 0.05; done")
-			b.c.Want(Life{Runs: true})
+			b.c.Want(Goal{Runs: true})
 			b.awaitLine("up")
 			if err := syscall.Kill(os.Getpid(), c.signal); err != nil {
 				t.Fatal(err)
@@ -110,7 +110,7 @@ func TestTailRetainsWholeLines(t *testing.T) {
 // Kill does not wait for the grace period, and the exit does not count as a failure.
 func TestKillSkipsTheGracePeriod(t *testing.T) {
 	b := newFixture(t, time.Hour, "trap '' TERM; echo up >> $notes; sleep 1000")
-	b.c.Want(Life{Runs: true})
+	b.c.Want(Goal{Runs: true})
 	b.awaitLine("up")
 	b.c.Kill()
 	b.eventually("the exit", func() bool { up, _ := b.c.isUp(); return !up })

@@ -16,7 +16,7 @@ func TestOnlyAPlainServiceChangesTheProgramsConditions(t *testing.T) {
 	} {
 		t.Setenv("LSNODE_PLAIN_SERVICE", plain)
 		b := newFixture(t, 0, "echo $(umask) ${STATE_DIRECTORY-unset} $RUNTIME_DIRECTORY $CONFIGURATION_DIRECTORY > $notes")
-		b.c.Want(Life{Runs: true})
+		b.c.Want(Goal{Runs: true})
 		_ = b.wait() // reports the exit
 		if got := b.notes(); got != want {
 			t.Errorf("LSNODE_PLAIN_SERVICE=%s: the program sees %q, want %q", plain, got, want)

@@ -10,7 +10,7 @@ import (
 // Kill stops the application with SIGKILL, without a grace period. It does not block.
 func (c *Child) Kill() {
 	c.set(func() {
-		c.wanted = Life{}
+		c.wanted = Goal{}
 		if c.group != 0 {
 			_ = syscall.Kill(-c.group, syscall.SIGKILL) // the group may have exited
 		}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
 // Kind is the type of event that triggers a hook.
@@ -111,7 +111,7 @@ func (r *Runner) Enqueue(e Event) {
 		r.config.Logger.Warn("hooks are too slow; skipping the oldest queued ones", "event", r.queue[0].Kind)
 		r.queue = r.queue[excess:]
 	}
-	nudge.Send(r.wake)
+	notify.Signal(r.wake)
 }
 
 // next removes and returns the oldest queued event, if any.

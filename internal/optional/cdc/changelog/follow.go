@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/replication/fate"
-	"github.com/lsnode/lsnode/internal/sys/nudge"
+	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -58,7 +58,7 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	defer func() { r.at.close() }()
 	r.connected, _ = f.cfg.Database.Final()
 	f.readers.Add(1)
-	nudge.Send(f.readerArrived)
+	notify.Signal(f.readerArrived)
 	defer f.readers.Add(-1)
 	switch since {
 	case "":

@@ -25,7 +25,7 @@ func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	switch {
 	case err == nil || ctx.Err() != nil:
 		return nil
-	case errors.Is(err, txlog.ErrTruncated), errors.Is(err, txlog.ErrNotOnLine):
+	case errors.Is(err, txlog.ErrTruncated), errors.Is(err, txlog.ErrNotOnTimeline):
 		return f.catchUpByDiff(ctx)
 	case errors.Is(err, rows.ErrReplaced):
 		return f.reset(ctx, f.store, f.at, "the database's page size changed")

@@ -13,7 +13,7 @@ import (
 // natsStream publishes changes to a JetStream stream.
 type natsStream struct {
 	*Receiver
-	*stream.Keeper
+	*stream.JetStream
 }
 
 // publish implements [publisher]. messages must hold exactly one message.

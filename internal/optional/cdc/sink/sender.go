@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
-	"github.com/lsnode/lsnode/internal/sys/aligned"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
@@ -104,7 +104,7 @@ func (s *Sender) Run(ctx context.Context) {
 		if t.prefix == "" {
 			t.publisher, t.maxBatch = newWebhook(t.Receiver), 100
 		} else { // Send to NATS one message at a time, so that a retried message cannot be stored after its successor.
-			t.publisher, t.maxBatch = &natsStream{t.Receiver, stream.NewKeeper(t.ctx, t.url.String(), t.login)}, 1
+			t.publisher, t.maxBatch = &natsStream{t.Receiver, stream.NewJetStream(t.ctx, t.url.String(), t.login)}, 1
 		}
 		targets = append(targets, t)
 	}
@@ -113,7 +113,7 @@ func (s *Sender) Run(ctx context.Context) {
 		if s.saveOffsets(ctx) == nil {
 			s.syncDeliveries(targets, &deliveries)
 		}
-		backoff.Sleep(ctx, aligned.Later(saveInterval))
+		backoff.Sleep(ctx, coalesce.Later(saveInterval))
 	}
 	deliveries.Wait()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveInterval)

@@ -1,6 +1,0 @@
-// Package checkkey names the temporary objects with which package store tests a store, so that store
-// implementations can recognize them.
-package checkkey
-
-// Prefix starts the key of every such object. Users' lifecycle rules refer to it, so it must not change.
-const Prefix = "lsnode-check-"
