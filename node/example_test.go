@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 		Example_service()
 		return
 	}
-	testenv.Parallel(4) // the tests mostly wait for elections and for the archive
+	testenv.Parallel(4) // the tests mostly wait for elections
 	os.Exit(m.Run())
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/node"
 )
 
@@ -38,7 +39,7 @@ func (c *joinCmd) node(a *app) (node.Config, error) {
 	}
 	cfg.Peers, cfg.Replace, cfg.Expect, cfg.Witness = c.peers(), c.Replace, c.BootstrapExpect, c.Witness
 	if c.AdoptArchive && c.BootstrapExpect > 0 {
-		cluster, _ := node.ClusterOf(cfg.DataDir) // the node reports an unreadable data directory
+		cluster, _ := identity.ClusterOf(cfg.DataDir) // the node reports an unreadable data directory
 		cfg.Adopt = cluster == ""
 	}
 	if c.BootstrapExpect > 0 && cfg.Archive != "" { // otherwise the node restores nothing

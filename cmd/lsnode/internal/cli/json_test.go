@@ -12,7 +12,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/internal/core/replication"
+	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -132,11 +133,11 @@ func TestQuarantineAsJSON(t *testing.T) {
 // respond.
 func TestRecoveredAsJSON(t *testing.T) {
 	t.Parallel()
-	has := node.Standing{TXID: 7, Epoch: 2, At: time.Unix(1_800_000_000, 0).UTC()}
-	more := node.Standing{TXID: 9, Epoch: 2, At: has.At}
-	text, err := json.Marshal(newRecoverResult(node.Survey{Cluster: "c1", Databases: []string{"app"}, Nodes: []node.Surveyed{
-		{Name: "n1", Address: "a:1", Voter: true, Self: true, Databases: map[string]node.Standing{"app": has}},
-		{Name: "n2", Address: "b:1", Databases: map[string]node.Standing{"app": more}},
+	has := quorum.LastTxn{TXID: 7, Epoch: 2, At: time.Unix(1_800_000_000, 0).UTC()}
+	more := quorum.LastTxn{TXID: 9, Epoch: 2, At: has.At}
+	text, err := json.Marshal(newRecoverResult(replication.Survey{Cluster: "c1", Databases: []string{"app"}, Nodes: []replication.SurveyedNode{
+		{Name: "n1", Address: "a:1", Voter: true, Self: true, Databases: map[string]quorum.LastTxn{"app": has}},
+		{Name: "n2", Address: "b:1", Databases: map[string]quorum.LastTxn{"app": more}},
 		{Name: "n3", Address: "c:1", Voter: true, Err: errors.New("no answer")},
 	}}))
 	const want = `{"cluster":"c1","node":"n1","ahead":["n2"],"members":[` +

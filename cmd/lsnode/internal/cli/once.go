@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/internal/optional/app/child"
 	"github.com/lsnode/lsnode/internal/optional/app/once"
 	"github.com/lsnode/lsnode/internal/sys/shellword"
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 type onceCmd struct {
@@ -96,7 +96,7 @@ func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	// If --db comes from a node's configuration file, its values may have the form NAME=PATH, so extract the
 	// name.
 	for _, s := range c.DB {
-		db, err := node.ParseDatabase(s)
+		db, err := config.ParseDatabase(s)
 		if err != nil {
 			return req, usageError{err}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/internal/sys/pathowner"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
@@ -22,13 +23,13 @@ import (
 // another node of this host. The default depends on the user, so the same command with and without sudo would otherwise
 // evict this host's member, or start a second cluster on the same file.
 func (a *app) checkNoOtherNode(cfg node.Config) error {
-	if cluster, err := node.ClusterOf(cfg.DataDir); cluster != "" || err != nil { // the node reports the error
+	if cluster, err := identity.ClusterOf(cfg.DataDir); cluster != "" || err != nil { // the node reports the error
 		return nil
 	}
 	if len(cfg.Databases) == 0 && cfg.DBDir == "" { // the replicas are in the data directory, so only the token is shared
 		for _, dir := range a.defaultDataDirs() {
 			token, err := api.LocalToken(dir)
-			if cluster, _ := node.ClusterOf(dir); err == nil && cluster != "" && token == cfg.Token {
+			if cluster, _ := identity.ClusterOf(dir); err == nil && cluster != "" && token == cfg.Token {
 				return otherNodeError("this cluster's token", dir, cfg)
 			}
 		}
@@ -43,7 +44,7 @@ func (a *app) checkNoOtherNode(cfg node.Config) error {
 				continue
 			}
 			// This user usually cannot read another user's data directory.
-			if cluster, err := node.ClusterOf(dir); cluster != "" || errors.Is(err, fs.ErrPermission) {
+			if cluster, err := identity.ClusterOf(dir); cluster != "" || errors.Is(err, fs.ErrPermission) {
 				return fmt.Errorf("%w; if that node was deleted, run lsnode release on the database", otherNodeError(db.Path, dir, cfg))
 			}
 		}

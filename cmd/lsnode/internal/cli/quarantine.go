@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/sqldiff"
+	"github.com/lsnode/lsnode/internal/core/database/quarantine"
 	"github.com/lsnode/lsnode/internal/optional/sql/sqlscript"
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -39,21 +39,21 @@ func (f *quarantineFlags) AfterApply(a *app) error {
 	return nil
 }
 
-func (f *quarantineFlags) open() (node.Quarantine, error) {
+func (f *quarantineFlags) open() (quarantine.Dir, error) {
 	if f.DataDir == "" {
-		return node.Quarantine{}, usagef("no local node found; pass --data-dir")
+		return quarantine.Dir{}, usagef("no local node found; pass --data-dir")
 	}
 	if _, err := os.Stat(f.DataDir); err != nil {
-		return node.Quarantine{}, fmt.Errorf("open quarantine: %w", err)
+		return quarantine.Dir{}, fmt.Errorf("open quarantine: %w", err)
 	}
-	return node.QuarantineOf(f.DataDir), nil
+	return quarantine.Of(f.DataDir), nil
 }
 
 // find opens the quarantine and returns the entry with the given ID or ID prefix.
-func (f *quarantineFlags) find(id string) (node.Quarantine, node.Kept, error) {
+func (f *quarantineFlags) find(id string) (quarantine.Dir, quarantine.Entry, error) {
 	q, err := f.open()
 	if err != nil {
-		return q, node.Kept{}, err
+		return q, quarantine.Entry{}, err
 	}
 	entry, err := q.Find(id)
 	return q, entry, err
@@ -73,7 +73,7 @@ func (c *quarantineListCmd) Run(a *app) error {
 	entries, err := q.List()
 	if c.JSON {
 		if entries == nil {
-			entries = []node.Kept{}
+			entries = []quarantine.Entry{}
 		}
 		return errors.Join(a.printJSON(entries), err)
 	}
@@ -103,7 +103,7 @@ func txidOf(position string) string {
 
 // describeCommits formats the number of commits that a node quarantined after a failover discarded them. An
 // example is "5 (2 not captured)", which means that two of the five never reached lsnode's transaction log.
-func describeCommits(e node.Kept) string {
+func describeCommits(e quarantine.Entry) string {
 	text := strconv.FormatUint(e.Commits(), 10)
 	if !e.Exact {
 		text = "at least " + text
@@ -116,7 +116,7 @@ func describeCommits(e node.Kept) string {
 
 // describeTimeRange formats the period in which the commits of a quarantine entry were made, as far as it is
 // known.
-func describeTimeRange(e node.Kept) string {
+func describeTimeRange(e quarantine.Entry) string {
 	first, last := e.Begun, e.Ended
 	if e.Written.After(last) {
 		last = e.Written

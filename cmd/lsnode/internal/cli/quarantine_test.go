@@ -11,16 +11,15 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/internal/core/database/quarantine"
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 // newQuarantineEntry creates a data directory with one quarantine entry, a saved copy of a database with
 // commits that a failover lost. Row 2 exists only in that copy, and row 3 only in the live database.
-func newQuarantineEntry(t *testing.T) (data string, entry node.Kept) {
+func newQuarantineEntry(t *testing.T) (data string, entry quarantine.Entry) {
 	t.Helper()
 	data = t.TempDir()
-	entry = node.Kept{
+	entry = quarantine.Entry{
 		Version: 1, Database: "app", Node: "n1", Path: filepath.Join(data, "app.db"), Epoch: 3,
 		From: "0000000000000002/0000000000000007/8000000000000001", To: "0000000000000003/0000000000000008/8000000000000002",
 		Logged: 1, Uncaptured: 2, Found: time.Unix(1_800_000_000, 0), File: "app.db",
@@ -51,7 +50,7 @@ func TestQuarantineCommands(t *testing.T) {
 			t.Errorf("list lacks %q: %+v", want, got)
 		}
 	}
-	var listed []node.Kept
+	var listed []quarantine.Entry
 	got = call(t, []string{"LSNODE_DATA_DIR=" + data}, nil, "quarantine", "list", "--json")
 	if err := json.Unmarshal([]byte(got.out), &listed); err != nil || len(listed) != 1 || listed[0].Uncaptured != 2 {
 		t.Errorf("list as JSON: %v, %+v", err, got)
@@ -86,7 +85,7 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 			}
 		}
 	}
-	q := node.QuarantineOf(data)
+	q := quarantine.Of(data)
 	err := q.KeepBranch(entry.ID, quarantine.Branch{PageCount: table.PageCount(), Images: &walstream.Txn{
 		Header: walstream.Header{Database: "app", Kind: walstream.KindPages, PageSize: table.PageSize(), PageCount: table.PageCount(), Post: from}, Pages: pages,
 	}})

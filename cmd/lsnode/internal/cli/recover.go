@@ -9,7 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/internal/core/replication"
+	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 )
 
 type recoverCmd struct {
@@ -24,10 +25,10 @@ func (c *recoverCmd) Run(a *app) error {
 		return usagef("no local node found; pass the surviving node's --data-dir")
 	}
 	var (
-		survivor node.Surveyed
+		survivor replication.SurveyedNode
 		all      recoverResult
 	)
-	err := node.Recover(a.ctx, c.DataDir, a.logger(), func(s node.Survey) error {
+	err := replication.RecoverNode(a.ctx, c.DataDir, a.logger(), func(s replication.Survey) error {
 		survivor = s.Nodes[0]
 		all = newRecoverResult(s)
 		out := a.out
@@ -66,14 +67,14 @@ type recoverResult struct {
 }
 
 type recoveredMember struct {
-	Name      string                   `json:"name"`
-	Address   string                   `json:"address"`
-	Voter     bool                     `json:"voter"`
-	Error     string                   `json:"error"` // why the member did not respond; empty if it did
-	Databases map[string]node.Standing `json:"databases"`
+	Name      string                    `json:"name"`
+	Address   string                    `json:"address"`
+	Voter     bool                      `json:"voter"`
+	Error     string                    `json:"error"` // why the member did not respond; empty if it did
+	Databases map[string]quorum.LastTxn `json:"databases"`
 }
 
-func newRecoverResult(s node.Survey) recoverResult {
+func newRecoverResult(s replication.Survey) recoverResult {
 	r := recoverResult{Cluster: s.Cluster, Node: s.Nodes[0].Name, Ahead: append([]string{}, s.Ahead()...)}
 	for _, n := range s.Nodes {
 		m := recoveredMember{Name: n.Name, Address: n.Address, Voter: n.Voter, Databases: n.Databases}
@@ -81,7 +82,7 @@ func newRecoverResult(s node.Survey) recoverResult {
 			m.Error = n.Err.Error()
 		}
 		if m.Databases == nil {
-			m.Databases = map[string]node.Standing{}
+			m.Databases = map[string]quorum.LastTxn{}
 		}
 		r.Members = append(r.Members, m)
 	}
@@ -89,7 +90,7 @@ func newRecoverResult(s node.Survey) recoverResult {
 }
 
 // showSurvey prints each member's positions and warns about the commits that the recovery may lose.
-func showSurvey(a *app, out io.Writer, s node.Survey) error {
+func showSurvey(a *app, out io.Writer, s replication.Survey) error {
 	table := newTable(a.palette(out), "NODE", "ADDRESS", "VOTER", "DATABASE", "EPOCH", "TXID", "MADE")
 	lost := []string{}
 	for _, n := range s.Nodes {

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/internal/core/archiving"
+	"github.com/lsnode/lsnode/internal/core/replication"
 	declared "github.com/lsnode/lsnode/internal/core/settings"
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -25,7 +25,7 @@ type comparedArchive struct {
 
 // compareArchives compares the survivor with each destination that its data directory or the installed service names,
 // and reports the results.
-func (a *app) compareArchives(dataDir string, survivor node.Surveyed) []comparedArchive {
+func (a *app) compareArchives(dataDir string, survivor replication.SurveyedNode) []comparedArchive {
 	urls, err := declared.StoredURLs(dataDir)
 	if err != nil {
 		a.messagef("It is unknown whether the cluster has an archive with more commits: %v\n", err)
@@ -61,7 +61,7 @@ func (a *app) compareArchives(dataDir string, survivor node.Surveyed) []compared
 }
 
 // describe returns the result with advice.
-func (c comparedArchive) describe(survivor node.Surveyed) string {
+func (c comparedArchive) describe(survivor replication.SurveyedNode) string {
 	switch {
 	case len(c.Ahead) > 0:
 		name := slices.Min(slices.Collect(maps.Keys(c.Ahead)))

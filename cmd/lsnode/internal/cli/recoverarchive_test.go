@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
-	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/internal/core/replication"
+	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -44,7 +45,7 @@ func TestRecoverComparesWithTheArchive(t *testing.T) {
 			t.Fatal(err)
 		}
 		a := &app{ctx: t.Context(), err: out, settings: &settings{}}
-		a.compareArchives(dataDir, node.Surveyed{Name: "n3", Databases: map[string]node.Standing{"app": {Epoch: 1, TXID: tt.last}}})
+		a.compareArchives(dataDir, replication.SurveyedNode{Name: "n3", Databases: map[string]quorum.LastTxn{"app": {Epoch: 1, TXID: tt.last}}})
 		if !strings.Contains(out.String(), tt.want) {
 			t.Errorf("got %q, want %q", out, tt.want)
 		}

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 type registerCmd struct {
@@ -28,7 +28,7 @@ func (registerCmd) Help() string {
 
 // Run implements "lsnode register": it prints the database's name.
 func (c *registerCmd) Run(a *app) error {
-	db, err := node.ParseDatabase(c.DB)
+	db, err := config.ParseDatabase(c.DB)
 	if err != nil {
 		return usageError{err}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 func TestPeersMayHaveSurroundingSpaces(t *testing.T) {
@@ -25,7 +26,7 @@ func TestTokenInPlaceOfItsFileIsNotPrinted(t *testing.T) {
 		"join --peers 127.0.0.1:1 --token-file":       node.NewToken(),
 		"run --db a.db --token-file":                  strings.ToUpper(node.NewToken())[:40],
 		"switchover --http 127.0.0.1:1 --token-file":  node.NewToken(),
-		"status --http 127.0.0.1:1 --http-token-file": node.NewHTTPToken(),
+		"status --http 127.0.0.1:1 --http-token-file": config.NewHTTPToken(),
 	} {
 		t.Run(command, func(t *testing.T) {
 			got := call(t, nil, nil, append(strings.Fields(command), token, "--data-dir", t.TempDir())...)

@@ -34,9 +34,9 @@ func (c *tokenNewCmd) addSQL(a *app) error {
 
 // Run implements "lsnode token new".
 func (c *tokenNewCmd) Run(a *app) error {
-	fresh, ensure := node.NewToken, node.EnsureToken
+	fresh, ensure := node.NewToken, config.EnsureToken
 	if c.HTTP {
-		fresh, ensure = node.NewHTTPToken, node.EnsureHTTPToken
+		fresh, ensure = config.NewHTTPToken, config.EnsureHTTPToken
 	}
 	if len(c.SQL)+len(c.Changes) > 0 {
 		return c.addSQL(a)

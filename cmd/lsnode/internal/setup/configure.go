@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/cluster/identity"
 	declared "github.com/lsnode/lsnode/internal/core/settings"
 	"github.com/lsnode/lsnode/internal/core/traits"
 	"github.com/lsnode/lsnode/internal/optional/proxy/pathpattern"
@@ -89,7 +90,7 @@ func (s *Service) gather(r Request) (in inputs, err error) {
 		in.site, in.shared, err = s.readInherited(r)
 	}
 	if in.site != nil {
-		in.dataDirCluster, err = node.ClusterOf(s.requestedDataDir(s.installed, r.Settings))
+		in.dataDirCluster, err = identity.ClusterOf(s.requestedDataDir(s.installed, r.Settings))
 	}
 	return in, err
 }

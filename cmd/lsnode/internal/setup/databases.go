@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 // replicatedDatabases returns the databases that the configuration file lists.
@@ -23,7 +24,7 @@ import (
 // member.
 func (v view) replicatedDatabases() []string {
 	return slices.DeleteFunc(v.settings.stored("db"), func(text string) bool {
-		db, err := node.ParseDatabase(text)
+		db, err := config.ParseDatabase(text)
 		if err != nil || !v.installed.fresh || v.inherited {
 			return false
 		}
@@ -44,13 +45,13 @@ func mergeDatabases(have, want []string, checkUnused func(name string) error) ([
 	paths := map[string]string{}   // by name
 	existing := map[string]entry{} // by path
 	for i, text := range have {
-		if db, err := node.ParseDatabase(text); err == nil {
+		if db, err := config.ParseDatabase(text); err == nil {
 			paths[db.Name] = filepath.Clean(db.Path)
 			existing[filepath.Clean(db.Path)] = entry{db.Name, i}
 		}
 	}
 	for _, text := range want {
-		db, err := node.ParseDatabase(text)
+		db, err := config.ParseDatabase(text)
 		if err != nil {
 			return nil, UsageError{err}
 		}

@@ -22,8 +22,8 @@ import (
 	"github.com/lsnode/lsnode/internal/core/traits"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 // ExportTo writes a site file, and reports what a new host needs besides. The node may be stopped.
@@ -159,7 +159,7 @@ func (s *Service) exportedDatabases() []string {
 		s.cli.Messagef("warning: the paths of registered databases are unknown: %v; export on another member\n", err)
 	}
 	for _, text := range all {
-		if db, err := node.ParseDatabase(text); err == nil {
+		if db, err := config.ParseDatabase(text); err == nil {
 			maps.DeleteFunc(paths, func(name, path string) bool { return name == db.Name || path == db.Path })
 		}
 	}

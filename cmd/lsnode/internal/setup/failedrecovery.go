@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
 )
@@ -49,7 +50,7 @@ func (s *Service) endFailedRecovery(ctx context.Context, cfg node.Config, failur
 
 // isMember reports whether the node with cfg belongs to a cluster now.
 func isMember(cfg node.Config) bool {
-	cluster, _ := node.ClusterOf(cfg.DataDir) // the node reports an unreadable data directory
+	cluster, _ := identity.ClusterOf(cfg.DataDir) // the node reports an unreadable data directory
 	return cluster != ""
 }
 

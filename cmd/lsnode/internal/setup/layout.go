@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 // A site file is often months old. This file compares it with the running primary, so that a joining host neither stores
@@ -72,7 +73,7 @@ func primaryLayout(ctx context.Context, token string, members []replication.Intr
 func (v view) siteDatabases() (all []node.Database) {
 	passed := v.passed.values("db")
 	for _, text := range append(v.withoutReplaced(v.settings.stored("db"), passed), passed...) {
-		if db, err := node.ParseDatabase(text); err == nil { // the plan reports an invalid value
+		if db, err := config.ParseDatabase(text); err == nil { // the plan reports an invalid value
 			all = append(all, db)
 		}
 	}
@@ -95,7 +96,7 @@ func (v view) withoutFlag(paths map[string]string) (missing []node.Database) {
 
 // checkUsable returns an error if a --db flag for db would fail the setup or the join.
 func (v view) checkUsable(ctx context.Context, account systemd.User, db node.Database) error {
-	if parsed, err := node.ParseDatabase(db.Name + "=" + db.Path); err != nil || parsed != db || !filepath.IsAbs(db.Path) {
+	if parsed, err := config.ParseDatabase(db.Name + "=" + db.Path); err != nil || parsed != db || !filepath.IsAbs(db.Path) {
 		return fmt.Errorf("%q is not a valid path for --db", db.Path)
 	}
 	for _, other := range v.siteDatabases() {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/internal/sys/ownedfile"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
@@ -127,7 +128,7 @@ func Open(root string, cli CLI) (*Service, error) {
 	in.settings, parseErr = cli.parseSettings(read(h.path(ConfigFile)), in.environmentFile)
 	in.fresh = in.settings.storedValue("token-file") == ""
 	dataDir := h.dataDirOf(in.settings)
-	in.cluster, clusterErr = node.ClusterOf(dataDir)
+	in.cluster, clusterErr = identity.ClusterOf(dataDir)
 	in.member = in.cluster != ""
 	if in.member {
 		// Once the host has joined a cluster, use the token in the data directory, which follows token

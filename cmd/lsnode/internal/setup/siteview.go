@@ -11,7 +11,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 	declared "github.com/lsnode/lsnode/internal/core/settings"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
-	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/config"
 )
 
@@ -106,6 +105,6 @@ func (v view) withoutReplaced(databases, flags []string) []string {
 
 // databaseName returns the name in a value of --db.
 func databaseName(text string) string {
-	db, _ := node.ParseDatabase(text) // the plan reports an invalid value
+	db, _ := config.ParseDatabase(text) // the plan reports an invalid value
 	return db.Name
 }

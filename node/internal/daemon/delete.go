@@ -1,0 +1,212 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/cluster/feature"
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+const (
+	// methodPurged waits until a node has removed a deleted database, and returns its [catalog.Purged].
+	methodPurged = "node.purged"
+	// methodDeletions returns a node's State.Deletions.
+	methodDeletions = "node.deletions"
+
+	// purgeTimeout is how long Delete waits for the other nodes to remove their replicas.
+	purgeTimeout = 5 * time.Second
+	// markTimeout is how long a request waits for the archive to record its effect. The archiver keeps trying.
+	markTimeout = 5 * time.Second
+)
+
+var _ api.Deleter = (*Node)(nil)
+
+// Delete implements [api.Deleter].
+//
+// It unregisters the database first, so that its last position is final when the deletion records it. After a crash
+// between the two steps, the database is merely unregistered, and the request can be repeated.
+func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("delete %s: %w", name, toAPIError(err))
+		}
+	}()
+	r, err := n.roles.Serving(ctx)
+	if err != nil {
+		return api.Deleted{}, err
+	}
+	s := n.cluster.State()
+	if !s.IsRegistered(name) && !s.IsUnregistered(name) {
+		return api.Deleted{}, api.ErrUnknownDatabase
+	}
+	if err := n.cluster.AllSupport(ctx, feature.Reported); err != nil {
+		return api.Deleted{}, err
+	}
+	if s.IsRegistered(name) {
+		resume, err := n.archiveLastCommits(ctx, r, name)
+		defer resume()
+		if err != nil {
+			return api.Deleted{}, fmt.Errorf("%w: the archive lacks the last commits, so nothing was deleted; "+
+				"retry, because a switchover can interrupt the upload; "+
+				"if the archive keeps failing and you can do without those commits, unregister the database first: %w", api.ErrRefused, err)
+		}
+	}
+	// A concurrent request may have deleted this database already, and its name may be in use again.
+	previous := s.Deleted[name].TXID
+	if previous != n.cluster.State().Deleted[name].TXID {
+		return api.Deleted{}, api.ErrUnknownDatabase
+	}
+	if err := n.unregister(ctx, name); err != nil {
+		return api.Deleted{}, err
+	}
+	c := state.DeleteDatabase{Name: name,
+		End: walstream.Position{Epoch: r.Epoch, TXID: max(n.shared.TXLog.Last(name).TXID, previous+1)}}
+	if previous != n.cluster.State().Deleted[name].TXID {
+		return api.Deleted{}, api.ErrUnknownDatabase
+	}
+	if err := n.cluster.Propose(ctx, state.Command{DeleteDatabase: &c}); err != nil {
+		return api.Deleted{}, fmt.Errorf("the database is unregistered, but may not be deleted; repeat the command: %w", err)
+	}
+	n.log.Warn("deleted a database", "database", name, "incarnation", uint64(previous+1), "last_txid", uint64(c.End.TXID))
+	result := n.awaitPurges(ctx, c)
+	if err := n.markInArchive(ctx, r, name); err != nil {
+		result.Warning = fmt.Sprintf("the archive has not recorded the deletion yet, so a disaster recovery could restore "+
+			"the database; the primary keeps trying: %v", err)
+	}
+	result.Incarnation = (previous + 1).String()
+	if result.Archived = r.Archiver != nil; result.Archived && !s.IsRegistered(name) {
+		end := n.archivedUpTo(ctx, name, previous+1)
+		if result.Archived = end > 0; result.Archived && end < c.End.TXID && result.Warning == "" {
+			result.Warning = fmt.Sprintf("the archive lacks transactions %d to %d", uint64(end+1), uint64(c.End.TXID))
+		}
+	}
+	return result, nil
+}
+
+// archivedUpTo returns the last archived transaction of an incarnation, or 0 if none was found. A database that was
+// unregistered before its deletion may never have been uploaded, or only in part.
+func (n *Node) archivedUpTo(ctx context.Context, name string, incarnation walstream.TXID) walstream.TXID {
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
+	defer cancel()
+	p, err := n.archives().FindIn(ctx, n.archives().RestoreSources(), name, restore.Target{Incarnation: incarnation}, markTimeout/2)
+	if err != nil {
+		return 0
+	}
+	return p.Plan.TXID
+}
+
+// markInArchive gives the archive a moment to record the registration of a name, in case the node stops next.
+// After a failure, the archiver retries and reports the error in the status.
+func (n *Node) markInArchive(ctx context.Context, r *role.Session, name string) error {
+	if r.Archiver == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
+	defer cancel()
+	return r.Archiver.Mark(ctx, name)
+}
+
+// awaitPurges waits for the live permanent members to remove a deleted database, and reports where files remain.
+func (n *Node) awaitPurges(ctx context.Context, c state.DeleteDatabase) api.Deleted {
+	others, cancel := context.WithTimeout(ctx, purgeTimeout)
+	defer cancel()
+	members := slices.DeleteFunc(n.cluster.State().Permanent(), func(m state.Node) bool { return m.Witness })
+	purged := make([]catalog.Purged, len(members))
+	var all sync.WaitGroup
+	for i, m := range members {
+		// A member that fails to respond keeps a zero result, and is reported as pending.
+		if m.ID == n.cluster.Self() {
+			all.Go(func() { purged[i], _ = n.awaitPurged(ctx, "", c) })
+		} else if n.cluster.Alive(m.ID) {
+			all.Go(func() { _ = n.cluster.Call(others, m.ID, methodPurged, c, &purged[i]) })
+		}
+	}
+	all.Wait()
+	result := api.Deleted{Database: c.Name}
+	for i, p := range purged {
+		if p.End.IsZero() {
+			result.Pending = append(result.Pending, members[i].Name)
+		} else if p.Kept != "" {
+			result.Kept = append(result.Kept, api.KeptFile{Node: members[i].Name, Path: p.Kept})
+		}
+	}
+	return result
+}
+
+// awaitPurged implements methodPurged.
+func (n *Node) awaitPurged(ctx context.Context, _ string, c state.DeleteDatabase) (catalog.Purged, error) {
+	for {
+		changed := n.registry.Changed()
+		if p := n.registry.Purged(c.Name); p.End.Compare(c.End) >= 0 {
+			return p, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return catalog.Purged{}, ctx.Err()
+		}
+	}
+}
+
+// handleDeletions registers the RPC methods of this file.
+func (n *Node) handleDeletions() {
+	n.cluster.Server.Handle(methodPurged, member.Method(n.awaitPurged))
+	n.cluster.Server.Handle(methodDeletions, member.Method(func(context.Context, string, member.Empty) (uint64, error) {
+		return n.cluster.State().Deletions, nil
+	}))
+}
+
+// learnDeletions sets n.caughtUp once this node's cluster state has every deletion that the primary's has. A
+// node that was down can know the primary before it has caught up with Raft.
+func (n *Node) learnDeletions(ctx context.Context, primary string) {
+	for retry := new(backoff.Backoff); n.caughtUp.Load() == nil && ctx.Err() == nil; {
+		var count uint64
+		call, cancel := context.WithTimeout(ctx, purgeTimeout)
+		err := n.cluster.Call(call, primary, methodDeletions, member.Empty{}, &count)
+		if err == nil {
+			err = n.cluster.Await(call, func(s *state.State) bool { return s.Deletions >= count })
+		}
+		cancel()
+		if err == nil || rpc.Code(err) == rpc.CodeUnknownMethod { // an older primary deletes nothing
+			n.caughtUp.CompareAndSwap(nil, n.cluster.State())
+			return
+		}
+		retry.Wait(ctx)
+	}
+}
+
+// checkDeletions returns an error while this node may still have the files of a database that was deleted before
+// the node started, or whose name is in use again. Other deletions do not count, because every node would otherwise
+// become unready at the same moment.
+func (n *Node) checkDeletions() error {
+	caughtUp := n.caughtUp.Load()
+	pending := slices.DeleteFunc(n.databases.PendingDeletions(), func(name string) bool {
+		return caughtUp != nil && caughtUp.Deleted[name].Compare(n.registry.Purged(name).End) <= 0 &&
+			!n.cluster.State().IsRegistered(name)
+	})
+	if len(pending) > 0 {
+		const maxNamed = 10
+		if more := len(pending) - maxNamed; more > 0 {
+			pending = append(pending[:maxNamed], fmt.Sprintf("and %d more", more))
+		}
+		return fmt.Errorf("deleted databases are not removed from this host yet: %s", strings.Join(pending, ", "))
+	}
+	if caughtUp == nil && !n.cfg.Witness && n.roles.Primary() != "" {
+		return errors.New("the cluster state is not up to date yet")
+	}
+	return nil
+}

@@ -1,0 +1,122 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/coalesce"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+const (
+	// problemInterval is how often a node checks whether it has a problem.
+	problemInterval = 2 * time.Second
+	// problemLag is the lag from which a read replica reports [api.ProblemLagging]. The alert LsnodeLag uses the
+	// same limit.
+	problemLag = 10 * time.Second
+)
+
+// announceProblems publishes this node's problem by gossip until ctx is done. Every node can thus pick
+// out the few replicas that need attention without querying them all. It also polls for locked-out applications.
+func (n *Node) announceProblems(ctx context.Context) error {
+	var stalls health.StallDetector
+	for backoff.Until(ctx, coalesce.After(problemInterval)) {
+		n.shared.StaleIndexes.Poll(func(name string) bool { return n.databases.Known(name) != nil })
+		if n.cfg.Nonvoter {
+			n.cluster.AnnounceProblem(string(n.replicaProblem()))
+		} else {
+			n.cluster.AnnounceProblem(string(n.hostProblem(&stalls)))
+		}
+	}
+	return nil
+}
+
+// hostProblem samples the databases of a node that is not a read replica, and updates [Node.stalledDatabases]. It returns
+// a problem if a follower has stalled or keeps failing, because a sync then cannot count on this node.
+func (n *Node) hostProblem(stalls *health.StallDetector) api.Problem {
+	var stalled []string
+	defer func() { n.stalled.Store(&stalled) }()
+	if n.awaitsVolume() && n.roles.Session() == nil { // also without a primary; see yieldsForVolume
+		return api.ProblemNotReady
+	}
+	switch n.roles.Primary() {
+	case "": // The time without a primary neither counts as a stall nor ends one.
+		return ""
+	case n.cluster.Self():
+		stalled = stalls.Observe(n.captureBacklogs(), problemInterval)
+		return ""
+	}
+	behind, failing := n.backlogs(time.Now())
+	stalled = stalls.Observe(behind, problemInterval)
+	if failing || len(stalled) > 0 {
+		return api.ProblemNotReady
+	}
+	return ""
+}
+
+// backlogs returns the cluster's databases that are behind on this follower, and whether one of them keeps failing.
+func (n *Node) backlogs(now time.Time) (all []health.Backlog, failing bool) {
+	for _, name := range n.cfg.Taken(n.cluster.State().Databases) {
+		d := n.databases.Known(name)
+		if d == nil {
+			all = append(all, health.Backlog{Name: name, Preparing: true})
+			continue
+		}
+		b, behind := d.Backlog(now)
+		if !behind {
+			continue
+		}
+		failed := d.Progress.Status(name, d.Path, now).Error != ""
+		if d.Stalled() { // An attempt that is still running may succeed, but it has to show progress.
+			b.DiskWork, failing = 0, failing || failed
+		}
+		if !failed || d.HasFailed() { // otherwise no source has the database, which is not this node's fault
+			all = append(all, b)
+		}
+	}
+	if session := n.follower.FollowerSession(); session != nil {
+		for _, name := range session.MissingFrom(n.cluster.State()) {
+			all = append(all, health.Backlog{Name: name})
+		}
+	}
+	return all, failing
+}
+
+// captureBacklogs returns the databases in which this primary has commits that it has not captured.
+func (n *Node) captureBacklogs() (all []health.Backlog) {
+	for _, d := range n.databases.All() {
+		if b, behind := d.CaptureBacklog(); behind {
+			all = append(all, b)
+		}
+	}
+	return all
+}
+
+// stalledDatabases returns the databases that were behind and made no progress at the last sample.
+func (n *Node) stalledDatabases() []string {
+	if names := n.stalled.Load(); names != nil {
+		return *names
+	}
+	return nil
+}
+
+// replicaProblem returns the most fundamental reason why this read replica does not serve current data, or "".
+func (n *Node) replicaProblem() api.Problem {
+	if n.cluster.NoInbound() {
+		return api.ProblemUnreachable
+	}
+	all, notCreated := n.conditions()
+	if err := n.ready(all, notCreated); err != nil {
+		// A database that the application has not created yet is not this replica's problem.
+		if e, ok := errors.AsType[*api.Error](err); !ok || len(e.Unmade) == 0 {
+			return api.ProblemNotReady
+		}
+	}
+	if err := health.Current(n.withStrayFiles(all), problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
+		return api.ProblemLagging
+	}
+	return ""
+}
