@@ -11,7 +11,7 @@
 #   --user USER          the application's user, which lsnode also runs as (default: lsnode)
 #   --port [PORT=]APP    proxy port 80, or PORT, to the application's port APP; repeatable
 #   --exec COMMAND       run and supervise the application
-#   --exec-on WHERE      run it only on the "primary" (the safe choice), or "always" on every host
+#   --exec-on WHERE      run it only on the "primary" (the default with --port), or "always" on every host
 #   --exec-primary CMD   run and supervise a job worker, on the primary only
 #   --exec-dir DIR       the application's working directory
 #   --writable DIR       another directory that the application may write to; repeatable

@@ -37,7 +37,7 @@ func startWebCluster(t *testing.T, limit time.Duration, flags ...string) *webClu
 	return w
 }
 
-// newWebCluster creates a webCluster without starting it.
+// newWebCluster creates a webCluster without starting it. Every host serves reads.
 func newWebCluster(t *testing.T, limit time.Duration, flags ...string) *webCluster {
 	t.Helper()
 	w := &webCluster{
@@ -48,7 +48,7 @@ func newWebCluster(t *testing.T, limit time.Duration, flags ...string) *webClust
 	testenv.Must(w.t, err)
 	for i, n := range w.Nodes {
 		w.fronts[n], w.targets[n] = fmt.Sprintf("127.0.0.1:%d", free[2*i]), fmt.Sprintf("127.0.0.1:%d", free[2*i+1])
-		n.Args = append(append(n.Args, "--proxy", w.fronts[n]+"="+w.targets[n]), flags...)
+		n.Args = append(append(n.Args, "--proxy", w.fronts[n]+"="+w.targets[n], "--exec-on", "always"), flags...)
 	}
 	return w
 }

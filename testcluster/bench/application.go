@@ -155,7 +155,7 @@ func (b *bench) startSites(ctx context.Context, c *testcluster.Cluster, k siteKi
 	s := &siteCluster{c, map[*testcluster.Node]string{}, map[*testcluster.Node]string{}}
 	command := slices.Concat([]string{"env"}, b.apps.Env, []string{b.apps.Path}, b.apps.Args,
 		[]string{"site", "--mode", k.mode, "--start-time", b.AppStart.String()})
-	flags := []string{"--exec-supervise"}
+	flags := []string{"--exec-supervise", "--exec-on", "always"}
 	if k.auto {
 		flags = append(flags, "--exec-restart", "auto")
 	}

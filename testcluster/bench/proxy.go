@@ -102,7 +102,7 @@ func (b *bench) proxy(ctx context.Context) error {
 		}
 	}
 	for i, n := range c.Nodes {
-		n.Args = append(n.Args, "--proxy", proxies[i]+"="+application)
+		n.Args = append(n.Args, "--proxy", proxies[i]+"="+application, "--exec-on", "always")
 	}
 	starting, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()

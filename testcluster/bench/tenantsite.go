@@ -120,7 +120,8 @@ func (b *bench) newSite(name string, tenants int, bytes int64, args ...string) (
 			err = errors.Join(err, dir.populate(tenants, bytes))
 		}
 		s.apps, s.proxies[n] = append(s.apps, httptest.NewServer(dir)), addresses[i]
-		n.Args = append(n.Args, "--db-dir", string(dir), "--db-dir-nested", "--proxy-sync", "--proxy", addresses[i]+"="+s.apps[i].URL)
+		n.Args = append(n.Args, "--db-dir", string(dir), "--db-dir-nested", "--proxy-sync", "--proxy", addresses[i]+"="+s.apps[i].URL,
+			"--exec-on", "always")
 	}
 	if err == nil {
 		err = b.dropPrivileges(c)

@@ -63,7 +63,7 @@ func tenantDir(n *testcluster.Node) string {
 // database, which no request uses, and which therefore must not fail any.
 func prepareTenants(n *testcluster.Node) error {
 	n.Args = append(n.Args, "--db-dir", tenantDir(n), "--db-dir-nested", "--proxy", proxyAddress+"="+tenantsAddress,
-		"--proxy-sync", "--proxy-always-primary", "/write", "--proxy-always-primary", "/stream")
+		"--proxy-sync", "--proxy-always-primary", "/write", "--proxy-always-primary", "/stream", "--exec-on", "always")
 	for tenant, content := range map[string][]byte{"corrupt": bytes.Repeat([]byte("not a database"), 1000), "empty": nil} {
 		path := app.TenantFile(tenantDir(n), tenant)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {

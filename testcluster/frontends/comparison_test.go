@@ -116,7 +116,7 @@ func startCluster(t *testing.T) {
 		}
 		serve(t, dir, append(argv, "--name", fmt.Sprint("n", i+1), "--data-dir", "data", "--db", "app=app.db", "--timing", "wan",
 			"--listen", host+":7400", "--http", host+":7480",
-			"--proxy", host+":8080="+applicationAddress, "--proxy-sync", "--proxy-always-primary", "/write")...)
+			"--proxy", host+":8080="+applicationAddress, "--proxy-sync", "--proxy-always-primary", "/write", "--exec-on", "always")...)
 		awaitPort(t, host+":8080")
 	}
 	testenv.Eventually(t, "three voters", func() bool { return countVoters(hosts[0]) == len(hosts) })

@@ -51,7 +51,7 @@ var debianApps = []debianApp{
 		databases: []string{"app=/var/lib/powerdns/pdns.sqlite3"},
 		files:     "/etc/powerdns",
 		notes:     "SELECT name FROM records", client: powerDNSClient{},
-		follow: (*deployment).restartWithHook, flags: "--proxy-sync", localReads: true, ownService: true,
+		follow: (*deployment).restartWithHook, flags: "--exec-on always", localReads: true, ownService: true,
 	},
 	{
 		name: "MediaWiki", packages: []string{"nginx", "php-fpm", "php-sqlite3", "mediawiki"}, user: "www-data", port: "80",

@@ -38,7 +38,7 @@ var frameworks = map[string]framework{
 		page: "docs/rails.md",
 		substitutes: []string{
 			"bin/rails console", "bin/rails runner run_task",
-			"--proxy-sync", "--proxy-sync --proxy-hold 55s", // a deploy boots Rails twice, which is slow on a busy machine
+			"--proxy :80", "--proxy-hold 55s --proxy :80", // a deploy boots Rails twice, which is slow on a busy machine
 		},
 		edit: func(_ *frameworkSite, h *host) {
 			h.do("sed -i 's,storage/,/srv/app/,' /opt/app/v1/config/database.yml")

@@ -238,7 +238,7 @@ func TestServersCorrectedName(t *testing.T) {
 
 	h := r.provision(currentPackage)
 	h.do("lsnode setup --user app --db other=/srv/app/app.db --env credentials --peers 10.0.0.1" + withToken +
-		" --archive-failover 1m " + regexp.MustCompile(`--exec .* --proxy-sync`).FindString(r.prepare))
+		" --archive-failover 1m " + regexp.MustCompile(`--exec .* --proxy \S+`).FindString(r.prepare))
 	h.await("lsnode status | grep streaming")
 	correction := codeBlocks(t, "docs/operations.md", "Database names", 1)[0]
 	h.do(strings.NewReplacer("NAME", "app", "db.sqlite3", "app.db").Replace(correction))

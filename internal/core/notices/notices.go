@@ -125,7 +125,7 @@ func (l *list) settings() {
 		case "exec", "exec-dir":
 			remedy = "they have different releases, so deploy to all hosts"
 		case "exec-on":
-			remedy = "a follower with --exec-on always runs a second copy of the application, so use the same value on all voters"
+			remedy = "a follower with --exec-on always serves reads from its own copy of the application, so use the same value on all voters"
 		case "nats":
 			remedy = "commits arrive late between a node with that flag and one without, so set it on all nodes or on none"
 		case "archive-failover":

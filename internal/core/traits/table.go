@@ -70,7 +70,7 @@ var table = []row{
 	{name: "exec-health", traits: Serving | Application, needs: []string{"exec", "proxy"}},
 	{name: "exec-stop-timeout", traits: Serving},
 	{name: "exec-restart", traits: Serving, needs: needsExec},
-	{name: "exec-on", traits: Serving, needs: needsExec},
+	{name: "exec-on", traits: Serving, needs: []string{"exec", "proxy"}},
 	{name: "exec-supervise", traits: Serving}, // the packaged configuration file sets it without "exec"
 	{name: "extension"},
 

@@ -7,7 +7,8 @@ import (
 
 // Supervisor connects a proxy to the node that runs its application. Each field is optional.
 type Supervisor struct {
-	// PrimaryOnly means that the application runs only while its node is primary.
+	// PrimaryOnly means that the application serves only while its node is primary. If lsnode does not start it, it may
+	// still run on a follower.
 	PrimaryOnly bool
 	// Phase returns the phase of the local application behind the given proxy.
 	Phase func(proxy int) Phase

@@ -65,7 +65,7 @@ func (j joinCommandLine) hostFlags() (words []string) {
 		words = append(words, "--proxy", route.Listen+"="+route.Target)
 	}
 	c, rules := j.Config, j.Config.ProxyRules
-	defaults, _ := config.Config{Name: c.Name, Exec: c.Exec, Proxies: c.Proxies}.WithDefaults() // fails only for a path
+	defaults, _ := config.Config{Name: c.Name, Exec: c.Exec, Proxies: c.Proxies, ProxyRules: rules}.WithDefaults() // fails only for a path
 	return slices.Concat(words, repeatFlag("--proxy-always-primary", rules.AlwaysPrimary), repeatFlag("--proxy-passthrough", rules.Passthrough),
 		repeatFlag("--proxy-replica-paths", rules.ReplicaPaths),
 		repeatFlag("--proxy-db", c.ProxyDatabases), repeatFlag("--proxy-trusted", rules.Trusted), switchFlag("--proxy-sync", rules.Sync),

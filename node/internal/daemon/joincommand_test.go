@@ -40,7 +40,7 @@ func TestJoinCommand(t *testing.T) {
 			ProxyRules: proxy.Rules{Sync: true, Wait: 250 * time.Millisecond, Hold: -1}, Exec: "exec bin/server", ExecOn: config.ExecAlways, ExecRestart: config.RestartNever, FileMode: 0o660,
 			ArchivePolicy: policy.Policy{Retention: time.Hour}, Changes: []string{"*"}, ChangesTo: []string{"crm=https://h/secret"}}, free},
 			"lsnode join --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --proxy :80=localhost:3000 --proxy-sync --proxy-hold 0s " +
-				"--exec 'exec bin/server' --exec-restart never --file-mode 0660 --archive-retention 1h0m0s --changes '*' --changes-to 'crm=…'"},
+				"--exec 'exec bin/server' --exec-on always --exec-restart never --file-mode 0660 --archive-retention 1h0m0s --changes '*' --changes-to 'crm=…'"},
 		// The join command repeats this node's archive, timing and NATS settings, but omits the NATS password.
 		{joinCommandLine{"10.0.0.1:7400", "127.0.0.1:7480", nil, archived, free},
 			"lsnode join --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --db-dir /srv/tenants --db-dir-nested --proxy :80=localhost:3000 " +
@@ -67,6 +67,19 @@ func flagsToRepeat(t *testing.T) []string {
 		flags = append(flags, row[1])
 	}
 	return flags
+}
+
+func TestJoinCommandRepeatsExecOnUnlessItIsTheDefault(t *testing.T) {
+	for _, listed := range [][]string{nil, {"/"}} {
+		for _, execOn := range []string{config.ExecAlways, config.ExecPrimary} {
+			cfg := &config.Config{ExecOn: execOn, Proxies: []proxy.Route{{Listen: ":80"}}, ProxyRules: proxy.Rules{ReplicaPaths: listed}}
+			got := joinCommandLine{Address: "10.0.0.1:7400", Config: cfg}.String()
+			isDefault := (execOn == config.ExecAlways) == (listed != nil)
+			if strings.Contains(got, "--exec-on "+execOn) == isDefault {
+				t.Errorf("with --exec-on %s and the replica paths %q, the command is %s", execOn, listed, got)
+			}
+		}
+	}
 }
 
 func TestJoinCommandMatchesTheManual(t *testing.T) {

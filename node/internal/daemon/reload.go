@@ -24,6 +24,7 @@ func (n *Node) reloadLoop(ctx context.Context) error {
 // reload applies those settings of the given configuration that can change at run time. If the configuration
 // fails validation, reload logs the error and keeps the current settings.
 func (n *Node) reload(next Config) {
+	next.Embedded = n.cfg.Embedded // only Start sets it, and defaults depend on it
 	next, err := next.WithDefaults()
 	if err == nil {
 		next, err = next.SettleWitness()

@@ -12,7 +12,7 @@ MOVES=${HOST1%.*}.200
 
 each 'useradd --system app; install -d -o app /srv/app'
 for host in $HOST1 $HOST2 $HOST3; do scp -q /new/app.py root@$host:/srv/app/; done
-sh /old/hosts.sh --db app=$db --user app --port 3000 --exec 'exec python3 /srv/app/app.py' $hosts >/dev/null
+sh /old/hosts.sh --db app=$db --user app --port 3000 --exec-on always --exec 'exec python3 /srv/app/app.py' $hosts >/dev/null
 
 # Start a DNS server that resolves one name to all three hosts.
 printf '%s site.test\n' $HOST1 $HOST2 $HOST3 >/root/names

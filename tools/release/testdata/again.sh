@@ -3,7 +3,7 @@
 app() { curl -sS --max-time 20 --fail-with-body "$@"; }
 rows() { runs=$1; ssh root@$runs "runuser -u app -- sqlite3 $db 'SELECT count(*) FROM notes'"; }
 has() { [ "$(rows "$1")" = "$2" ]; }
-set_up() { sh /old/hosts.sh --db app=$db --user app --port 3000 --exec 'exec python3 /srv/app/app.py' $hosts; }
+set_up() { sh /old/hosts.sh --db app=$db --user app --port 3000 --exec-on always --exec 'exec python3 /srv/app/app.py' $hosts; }
 
 each 'useradd --system app; mkdir -p /srv/app && chown app /srv/app'
 for host in $HOST1 $HOST2 $HOST3; do scp -q /new/app.py root@$host:/srv/app/; done

@@ -18,7 +18,7 @@ credentials() {
 credentials lsnodetestsecret >good.env
 credentials wrongsecret >wrong.env
 set_up() {
-	sh /old/hosts.sh --db app=$db --user app --port 3000 --timing wan --archive "$archive" --env "$1" --writable /var/log/app \
+	sh /old/hosts.sh --db app=$db --user app --port 3000 --exec-on always --timing wan --archive "$archive" --env "$1" --writable /var/log/app \
 		--exec-dir /srv/app --exec 'printenv GREETING >/var/log/app/greeting && exec python3 app.py' web1 web2 "${2:-web3}"
 }
 greets() { until_true ssh root@$1 test -s /var/log/app/greeting && [ "$(ssh root@$1 cat /var/log/app/greeting)" = 'a "b" $c \d' ] || fail "the application on $1 has the wrong environment"; }

@@ -55,7 +55,7 @@ each 'systemctl kill --signal=STOP lsnode'
 each 'systemctl kill --signal=KILL lsnode; systemctl stop lsnode'
 each "rm -r /var/lib/lsnode $db* && dpkg --purge lsnode >/dev/null && rm -rf /etc/lsnode"
 sh dist/hosts.sh --token "$(cat cluster.token)" --archive "$ARCHIVE" --env credentials \
-	--db app=$db --user app --port 3000 --exec-dir /srv/app/v5 --exec "$start" \
+	--db app=$db --user app --port 3000 --exec-on always --exec-dir /srv/app/v5 --exec "$start" \
 	--exec-primary 'exec python3 worker.py' $HOSTS || fail "the recovery failed"
 until_true shows $HOST3 rolled-back
 works recovered

@@ -70,6 +70,31 @@ func TestBareRunCreatesNothing(t *testing.T) {
 	}
 }
 
+func TestExecOnDefaultsToPrimaryBehindAProxy(t *testing.T) {
+	t.Parallel()
+	const proxied = " --proxy :80=localhost:3000"
+	for args, want := range map[string]string{
+		"run --exec x":           "always",
+		"run --exec x" + proxied: "primary",
+		"run" + proxied:          "primary",
+
+		"run --proxy-replica-paths /" + proxied:                   "always",
+		"run --proxy-replica-paths=" + proxied:                    "primary",
+		"run --proxy-passthrough /static/*" + proxied:             "primary",
+		"run --exec-on always" + proxied:                          "always",
+		"run --exec-on primary --proxy-replica-paths /" + proxied: "primary",
+
+		"join --peers a --no-promote" + proxied:                 "primary",
+		"join --peers a --nonvoter" + proxied:                   "always",
+		"join --peers a --ephemeral" + proxied:                  "always",
+		"join --peers a --nonvoter --exec-on primary" + proxied: "primary",
+	} {
+		if got := configOf(t, hostApp(t, "/d", ""), args).ExecOn; got != want {
+			t.Errorf("%s: --exec-on is %s, want %s", args, got, want)
+		}
+	}
+}
+
 func TestNodeDefaults(t *testing.T) {
 	t.Parallel()
 	of := func(args string) node.Config { return configOf(t, hostApp(t, "/d", ""), args) }

@@ -208,9 +208,9 @@ var examples = map[string][]example{
 	"setup": {
 		{"lsnode setup --user app --db app=/srv/app/app.db --archive s3://bucket/app --env credentials --await",
 			"back up one server"},
-		{"lsnode setup --archive-failover 1m --exec ./server --exec-dir /opt/app/v1 --exec-on primary " +
-			"--proxy :80=127.0.0.1:3000 --proxy-sync --await", "prepare for failover: run the application, and proxy port 80 to it"},
-		{"lsnode setup --exec-on always --proxy-replica-paths '/,/articles/*' --await", "serve reads on every host"},
+		{"lsnode setup --archive-failover 1m --exec ./server --exec-dir /opt/app/v1 --proxy :80=127.0.0.1:3000 --await",
+			"prepare for failover: run the application, and proxy port 80 to it"},
+		{"lsnode setup --proxy-replica-paths '/,/articles/*' --await", "serve reads on every host"},
 		{"lsnode setup --exec-dir /opt/app/v2 --await", "deploy a release: on each host, the primary first"},
 		{"lsnode setup --export -o site.json", "on a working host: save the file for the next two commands"},
 		{"lsnode setup --inherit site.json --peers host1 --await", "add or replace a host"},

@@ -235,11 +235,12 @@ func (h host) checkService(ctx context.Context, cfg node.Config) (summary string
 	if err := checkArchived(ctx, client, st, unmade); err != nil {
 		return "", err
 	}
+	runsOnFollowers := cfg.EffectiveExecOn() == node.ExecAlways
 	if cfg.HasApplication() {
 		isPrimary := st.Role == api.RolePrimary
 		// A follower starts the application once it has the replicas.
 		hasReplicas := len(unmade) == 0 && slices.ContainsFunc(st.Databases, func(db api.Database) bool { return db.State.Served() })
-		startsAsFollower := cfg.ExecOn == node.ExecAlways && hasReplicas
+		startsAsFollower := runsOnFollowers && hasReplicas
 		if err := cmp.Or(checkProcess("application", st.Application, isPrimary || startsAsFollower),
 			checkProcess("job worker", st.JobWorker, isPrimary)); err != nil {
 			return "", err
@@ -255,13 +256,13 @@ func (h host) checkService(ctx context.Context, cfg node.Config) (summary string
 		case err == nil:
 			_ = conn.Close()
 			summary += ", serving on " + route.Listen
-		case cfg.Exec != "" && (st.Role == api.RolePrimary || cfg.ExecOn == node.ExecAlways && len(unmade) == 0):
+		case cfg.Exec != "" && (st.Role == api.RolePrimary || runsOnFollowers && len(unmade) == 0):
 			return "", fmt.Errorf("the application is not listening: %w", err)
 		case cfg.Exec == "":
 			summary += fmt.Sprintf("; the proxy on %s is waiting for your application to listen on %s", route.Listen, route.Target)
 		}
 	}
-	if cfg.Exec != "" && cfg.ExecOn == node.ExecPrimary && st.Role != api.RolePrimary {
+	if cfg.Exec != "" && !runsOnFollowers && st.Role != api.RolePrimary {
 		summary += h.standbyAdvice(cfg, st.Node)
 	}
 	if app := cmp.Or(st.Application, st.JobWorker); app != nil && app.Warning != "" {

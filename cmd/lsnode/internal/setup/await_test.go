@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/replication/initial"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -85,6 +86,7 @@ func TestAwaitAcceptsAStoppedProcessOnlyWhereItIsNotDue(t *testing.T) {
 	stopped, replicas := &api.Application{State: api.ApplicationStopped}, []api.Database{{State: api.StateStreaming}}
 	onPrimary, always := node.Config{Exec: "server", ExecOn: node.ExecPrimary}, node.Config{Exec: "server", ExecOn: node.ExecAlways}
 	worker := node.Config{ExecPrimary: "work"}
+	proxied := node.Config{Exec: "server", Proxies: []proxy.Route{{Target: "127.0.0.1:0"}}}
 	for name, c := range map[string]struct {
 		cfg       node.Config
 		status    api.Status
@@ -96,6 +98,8 @@ func TestAwaitAcceptsAStoppedProcessOnlyWhereItIsNotDue(t *testing.T) {
 		"a standby":                   {onPrimary, api.Status{Role: api.RoleFollower, Application: stopped, Databases: replicas}, true},
 		"a follower with replicas":    {always, api.Status{Role: api.RoleFollower, Application: stopped, Databases: replicas}, false},
 		"a follower without replicas": {always, api.Status{Role: api.RoleFollower, Application: stopped}, true},
+		"a follower by default":       {node.Config{Exec: "server"}, api.Status{Role: api.RoleFollower, Application: stopped, Databases: replicas}, false},
+		"a standby by default":        {proxied, api.Status{Role: api.RoleFollower, Application: stopped, Databases: replicas}, true},
 		"the primary's job worker":    {worker, api.Status{Role: api.RolePrimary, JobWorker: stopped}, false},
 		"a follower's job worker":     {worker, api.Status{Role: api.RoleFollower, JobWorker: stopped, Databases: replicas}, true},
 	} {
