@@ -260,11 +260,12 @@ func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error 
 	return err
 }
 
-// runsElsewhere reports whether the request is for an application that runs only on the primary, and this node is not
-// the primary. Whatever listens on the local target then, such as a leftover service, is not that application. Further
-// proxies and passthrough paths may lead to programs that run on every host.
+// runsElsewhere reports whether the request is for an application that serves only on the primary, and this node is not
+// the primary. Whatever listens on the local target then, such as a leftover service, must not get the request. Passthrough
+// paths, and the replica paths of further proxies, may lead to programs that serve on every host.
 func (t *delivery) runsElsewhere(view View) bool {
-	return t.p.cfg.Supervisor.PrimaryOnly && t.p.cfg.Number == 0 && t.class != passthrough && !t.p.isPrimary(view)
+	listedForOtherProgram := t.p.cfg.Number > 0 && len(t.p.cfg.Rules.ReplicaPaths) > 0 // other paths are always-primary
+	return t.p.cfg.Supervisor.PrimaryOnly && !listedForOtherProgram && t.class != passthrough && !t.p.isPrimary(view)
 }
 
 // tryPrimary forwards a client's request to the primary, if that is another node.

@@ -55,13 +55,21 @@ func TestStandbyIgnoresLeftoverService(t *testing.T) {
 	for _, n := range w.nodes {
 		n.proxy.cfg.Supervisor.PrimaryOnly = true
 	}
-	w.node("n3").proxy.cfg.Number = 1
 	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads")
-	w.client().do("n3", "GET", "/", "").want(t, 200, "n3 reads")
 
 	w.elect("")
 	held := w.client().async("n2", "GET", "/", "")
 	w.node("n2").awaitHeld(t, 1)
 	w.elect("n2")
 	(<-held).want(t, 200, "n2 reads")
+}
+
+func TestOnlyAStandbysFurtherProxyServesListedPaths(t *testing.T) {
+	w := newFakeCluster(t, Rules{ReplicaPaths: []string{"/"}}, counter)
+	for _, n := range w.nodes {
+		n.proxy.cfg.Supervisor.PrimaryOnly = true
+	}
+	w.node("n3").proxy.cfg.Number = 1
+	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads")
+	w.client().do("n3", "GET", "/", "").want(t, 200, "n3 reads")
 }
