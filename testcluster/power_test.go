@@ -7,8 +7,10 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -339,6 +341,77 @@ func TestPowerFailsOnSoleVoter(t *testing.T) {
 		p.sealVisible(first)
 		p.check()
 	}
+}
+
+// TestPowerFailsAfterCheckpoint cuts the power of a primary without a third voter just after a sync, a checkpoint or a
+// WAL restart. The application never fsyncs. Linux has written the newest WAL, but perhaps not the checkpointed pages.
+func TestPowerFailsAfterCheckpoint(t *testing.T) {
+	t.Parallel()
+	if !long() {
+		t.Skip("it reboots a host many times: LSNODE_LONG=1 runs it")
+	}
+	testenv.Tool(t, "sqlite3")
+	for _, hosts := range []int{1, 2} {
+		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
+			p := newPowerCluster(t, 10*time.Minute, testcluster.Options{Size: hosts, Args: calm})
+			for _, steps := range []string{
+				"commit sync commit sync",
+				"commit sync commit PASSIVE sync",
+				"commit sync commit FULL sync commit writeback",
+				"commit sync commit RESTART commit sync",
+				"commit sync commit RESTART commit sync commit sync",
+				"commit sync commit TRUNCATE sync writeback",
+				"commit sync commit TRUNCATE commit sync",
+			} {
+				p.cutPowerAfter(steps)
+			}
+		})
+	}
+}
+
+// cutPowerAfter performs steps on the primary, and checks its files after a power failure, before lsnode can repair them
+// from its log. A word in capitals is the mode of a checkpoint.
+func (p *powerCluster) cutPowerAfter(steps string) {
+	primary := p.primary()
+	path := primary.DB(testcluster.DatabaseName)
+	run := func(sql string) string {
+		out, err := exec.Command("sqlite3", "-cmd", ".timeout 10000", path, "PRAGMA synchronous=OFF; "+sql).CombinedOutput()
+		if err != nil {
+			p.t.Fatalf("%s: %s: %v: %s", steps, sql, err, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	// Each commit creates a table, so that it rewrites few of the earlier commits' pages.
+	var tables, confirmed []string
+	for step := range strings.FieldsSeq(steps) {
+		switch step {
+		case "commit":
+			tables = append(tables, fmt.Sprint("t", p.rng.Uint64()))
+			run("CREATE TABLE " + tables[len(tables)-1] + " AS SELECT 'kept'")
+		case "sync":
+			p.mustSync(primary, time.Minute, http.StatusOK)
+			confirmed = tables
+		case "writeback":
+			testenv.Must(p.t, exec.Command("sync", path+"-wal").Run())
+		default:
+			p.waitUntil("a complete checkpoint", func() bool { return strings.HasPrefix(run("PRAGMA wal_checkpoint("+step+")"), "0|") })
+		}
+	}
+	testenv.Must(p.t, p.host(primary).PowerOff(p.rng))
+	testenv.Must(p.t, p.host(primary).PowerOn())
+	check := func(when string) {
+		for _, table := range confirmed {
+			if got := run("SELECT * FROM " + table + "; PRAGMA integrity_check"); got != "kept\nok" {
+				p.t.Fatalf("%s: %s, a confirmed table and the integrity check give %q", steps, when, got)
+			}
+		}
+	}
+	check("after the boot")
+	testenv.Must(p.t, p.StartNode(primary))
+	testenv.Must(p.t, p.WaitSettled(p.ctx))
+	check("after lsnode's start")
+	_, err := p.Compare(p.ctx)
+	testenv.Must(p.t, err)
 }
 
 // TestDiskLosesPower checks that a Disk that loses power keeps fsynced data and sometimes loses other data.

@@ -23,6 +23,21 @@ func TestFsyncs(t *testing.T) {
 		db := open(t, path)
 		return func() error { return db.Sync(t.Context()) }
 	}, "db-wal (empty)", "db")
+	syncAfter := func(script string) func(string) func() error {
+		return func(path string) func() error {
+			db := open(t, path)
+			shell(t, path, "insert into t values(1)")
+			durable, err := db.SyncSince(t.Context(), sqlitedb.Checkpointed{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			shell(t, path, "pragma synchronous=off", script)
+			return func() error { _, err := db.SyncSince(t.Context(), durable); return err }
+		}
+	}
+	check("wal", syncAfter("insert into t values(2)"), "db-wal")
+	check("wal", syncAfter("pragma wal_checkpoint(PASSIVE)"), "db-wal", "db")
+	check("wal", syncAfter("pragma wal_checkpoint(RESTART); insert into t values(2)"), "db-wal", "db")
 	check("wal", func(path string) func() error { return open(t, path).SyncMain }, "db")
 	check("wal", func(path string) func() error {
 		l, err := sqlitedb.LockOut(t.Context(), path, false)

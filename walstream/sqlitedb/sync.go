@@ -34,17 +34,57 @@ func (db *DB) SyncFailures() int { return int(db.syncFailure.count.Load()) }
 // for the life of the DB. If it was for the WAL, Sync fails until that WAL is overwritten, which happens with
 // the first commit after a WAL restart.
 func (db *DB) Sync(ctx context.Context) error {
+	_, err := db.SyncSince(ctx, Checkpointed{})
+	return err
+}
+
+// Checkpointed identifies what checkpoints have written to the main file: every earlier WAL, and the first frames of the
+// current one. It changes with each checkpoint and each WAL restart. The zero value means unknown.
+type Checkpointed struct {
+	salt   sqlitefile.Salt
+	frames uint32
+}
+
+// SyncSince is like [DB.Sync], but skips the main file if no checkpoint has completed since an earlier call. The WAL
+// then holds every commit that the disk's main file lacks. The argument is that call's result, or zero. The caller must
+// know that only checkpoints have written to the main file in between.
+//
+// A WAL restart alone would be too late a sign. An application with synchronous=OFF does not fsync its checkpoint, and its
+// next commit overwrites the WAL, which holds the only durable copy of those pages.
+func (db *DB) SyncSince(ctx context.Context, durable Checkpointed) (Checkpointed, error) {
 	db.syncFailure.Lock()
 	defer db.syncFailure.Unlock()
 	if err := db.checkSyncFailureLocked(ctx); err != nil {
-		return fmt.Errorf("sync %s: %w", db.path, err)
+		return Checkpointed{}, fmt.Errorf("sync %s: %w", db.path, err)
 	}
 	// Sync the WAL before the database file, so that the second fsync covers any frames checkpointed in
 	// between.
 	if err := db.syncLocked(db.wal); err != nil {
-		return err
+		return Checkpointed{}, err
 	}
-	return db.syncLocked(db.main)
+	// This must follow the WAL's fsync, during which a restart may have discarded frames. It must precede the main
+	// file's fsync, which does not cover a later checkpoint.
+	now := db.checkpointed()
+	if now != (Checkpointed{}) && now == durable {
+		return now, nil
+	}
+	if err := db.syncLocked(db.main); err != nil {
+		return Checkpointed{}, err
+	}
+	return now, nil
+}
+
+// checkpointed reads the progress of checkpoints from the wal-index, without a lock. It returns zero if that is not certain.
+func (db *DB) checkpointed() Checkpointed {
+	before, validBefore := db.index.Header()
+	frames := db.index.Backfill()
+	after, validAfter := db.index.Header()
+	sameWAL := validBefore && validAfter && before.Salt == after.Salt
+	// A restart publishes its header before it resets the count. A WAL that was never written has no salt.
+	if !sameWAL || frames > before.MaxFrame || before.Salt == (sqlitefile.Salt{}) {
+		return Checkpointed{}
+	}
+	return Checkpointed{salt: before.Salt, frames: frames}
 }
 
 // SyncMain fsyncs only the main database file.

@@ -1,10 +1,13 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
@@ -128,15 +131,16 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 // syncLocal fsyncs this node's transaction log and records that pos is durable on this node.
 //
 // If at most two hosts vote, syncLocal also fsyncs the database files. In such a small cluster, this node may
-// be the only voter when it restarts. A sole voter trusts its database files over its log.
+// be the only voter when it restarts. A sole voter trusts its database files over its log. The fsyncs run concurrently.
+// Their order does not matter, because Linux may write either file to disk first in any case.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
-	if err := c.Shared.TXLog.Sync(ctx); err != nil {
-		return err
-	}
+	var files errgroup.Group
 	if d.FileMayOverrideLog() {
-		if err := d.SyncFiles(ctx); err != nil {
-			return err
-		}
+		files.Go(func() error { return d.SyncFiles(ctx) })
+	}
+	logErr := c.Shared.TXLog.Sync(ctx)
+	if err := cmp.Or(logErr, files.Wait()); err != nil {
+		return err
 	}
 	r.Barrier.MarkDurable(c.Cluster.Self(), map[string]walstream.Position{d.Name: pos})
 	return nil

@@ -52,3 +52,35 @@ func TestPowerFailureUndoesNoCommitThatHasLeftTheHost(t *testing.T) {
 		})
 	}
 }
+
+func TestSoleVoterFsyncsItsWALAndItsLogConcurrently(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts real nodes")
+	}
+	virtualtest.Run(t, func(t *testing.T) {
+		l := newLife(t, time.Millisecond)
+		h := l.addHost(Config{})
+		l.repair()
+		l.readOnly = true
+		l.pass(2 * time.Second)
+		syncedWAL := func() extent {
+			h.disk.mu.Lock()
+			defer h.disk.mu.Unlock()
+			return h.disk.synced[h.path("app")+"-wal"]
+		}
+		before := syncedWAL()
+		l.execute("CREATE TABLE confirmed(v)")
+		h.disk.latency.Store(int64(100 * time.Millisecond))
+		defer h.disk.latency.Store(0)
+		done := make(chan error, 1)
+		go func() { _, err := h.node().Sync(t.Context(), "app"); done <- err }()
+		time.Sleep(50 * time.Millisecond)
+		if syncedWAL() == before {
+			t.Error("the WAL's fsync waits for the log's")
+		}
+		if len(done) > 0 {
+			t.Error("the sync has not waited for the log's fsync")
+		}
+		testenv.Must(t, <-done)
+	})
+}

@@ -173,6 +173,7 @@ type Database struct {
 	borrowers sync.WaitGroup
 	longReads longread.Group
 	fsyncs    batch.Group[struct{}]           // batches concurrent SyncFiles calls
+	lastFsync lastFsync                       // used only by the running batch of fsyncs
 	flushes   batch.Group[walstream.Position] // batches concurrent FlushShared calls
 
 	// SchemaRenewal is the last transaction that [Database.RenewSchema] logged in this process, or nil.

@@ -7,9 +7,12 @@ import (
 	"context"
 	"fmt"
 	"time"
+	"weak"
 
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
 const (
@@ -23,7 +26,29 @@ const (
 // database files as well as its log.
 func (s *Shared) FileMayOverrideLog() bool { return s.VotingHosts == nil || s.VotingHosts() <= 2 }
 
-// SyncFiles fsyncs the database's files. Concurrent callers share one fsync. A primary's status shows a failure until an
+// lastFsync records what the last successful [Database.SyncFiles] has made durable in the main file.
+//
+// The record holds only for the capture that was running then. A follower's repair writes the main file without a
+// checkpoint, and so does a program that bypasses SQLite. Such pages become commits only through a new capture.
+type lastFsync struct {
+	capture      weak.Pointer[capture.Capture]
+	checkpointed sqlitedb.Checkpointed
+}
+
+// take returns the record if it holds for the running capture, which may be nil, and otherwise zero. It clears the
+// record, so that a failure is followed by an fsync of both files.
+func (l *lastFsync) take(running *capture.Capture) sqlitedb.Checkpointed {
+	last := *l
+	*l = lastFsync{}
+	if running == nil || last.capture.Value() != running {
+		return sqlitedb.Checkpointed{}
+	}
+	return last.checkpointed
+}
+
+// SyncFiles fsyncs the database's files. Between two checkpoints, a primary needs to fsync only its WAL.
+//
+// Concurrent callers share one fsync. A primary's status shows a failure until an
 // fsync succeeds. After a kill or a failure, the files must also pass the [DiskCheck].
 func (d *Database) SyncFiles(ctx context.Context) error {
 	_, err := d.fsyncs.Do(ctx, func() (struct{}, error) {
@@ -34,11 +59,13 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 		}
 		defer d.borrowers.Done()
 		ticket := d.Unsynced.Ticket(d.Name)
-		err := file.Sync(ctx)
+		c := d.Capture.capture.Load()
+		checkpointed, err := file.SyncSince(ctx, d.lastFsync.take(c))
 		if err == nil {
 			err = d.Disk.verify(context.WithoutCancel(ctx), d.inspect, d.Capture.capture.Load(), d.Logger)
 		}
 		if err == nil {
+			d.lastFsync = lastFsync{capture: weak.Make(c), checkpointed: checkpointed}
 			d.Unsynced.Remove(d.Name, ticket)
 		}
 		if d.Progress.setFsyncError(err) {
