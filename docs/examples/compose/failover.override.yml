@@ -10,11 +10,9 @@ services:
     environment:
       LSNODE_DB: app=/data/app.db,users=/data/users.db # adapt: every SQLite file, with a name of its own
       LSNODE_EXEC: exec /start.sh # adapt: the image's entry point and command
-      LSNODE_EXEC_ON: primary
       LSNODE_EXEC_SUPERVISE: "true"
       LSNODE_EXEC_STOP_TIMEOUT: 10s # Docker's default; lsnode needs the rest of stop_grace_period
       LSNODE_PROXY: ":7080=127.0.0.1:8080" # adapt: 8080 is the application's port in the container
-      LSNODE_PROXY_SYNC: "true"
       LSNODE_ARCHIVE_FAILOVER: 1m
       LSNODE_DATA_DIR: /var/lib/lsnode
       LSNODE_NAME: ${NODE_NAME:?set it in .env}

@@ -17,7 +17,7 @@ configMapGenerator:
   - name: lsnode
     literals:
       - LSNODE_EXEC=lsnode once --every-deploy --id "$RELEASE" --promote -- python3 app.py migrate && exec python3 app.py serve
+      - LSNODE_EXEC_ON=always # every pod serves reads, and a rollout starts the new release on a follower
       - LSNODE_EXEC_RESTART=promote
       - LSNODE_PROXY=:8080=127.0.0.1:3000
-      - LSNODE_PROXY_SYNC=true
       - LSNODE_PROXY_PASSTHROUGH=/up
