@@ -228,6 +228,12 @@ func (v view) reportCanceledPaths(plan servicePlan) {
 	for _, w := range pathpattern.CanceledReplicaPaths(plan.config.ProxyRules.AlwaysPrimary, plan.config.ProxyRules.ReplicaPaths) {
 		v.cli.Messagef("warning: %s\n", w)
 	}
+	// Only a new list gets this warning, because voters may have the list just for their read replicas.
+	listsPaths := slices.Contains(plan.changed, "proxy-replica-paths") && len(plan.config.ProxyRules.ReplicaPaths) > 0
+	if listsPaths && plan.config.ExecOn == node.ExecPrimary && !slices.Contains(plan.changed, "exec-on") {
+		v.cli.Messagef("warning: this host keeps its --exec-on primary, so as a follower it still forwards every read; " +
+			"to let it serve --proxy-replica-paths, add --exec-on always\n")
+	}
 }
 
 // scopeNotice says, at a host's first setup, which files lsnode leaves to the operator. An export has already

@@ -198,6 +198,21 @@ func TestFailedDeployAdvisesLeavingExecOnlyIfNoCommandHasWorked(t *testing.T) {
 	}
 }
 
+func TestSetupStoresNoDefaultForExecOn(t *testing.T) {
+	h := newTestHost(t)
+	h.configure(Request{User: h.user, Settings: set("exec", "true", "proxy", "127.0.0.1:0=127.0.0.1:1")})
+	expectText(t, h.read(ConfigFile), "exec: ", "!exec-on")
+}
+
+func TestSetupWarnsIfAKeptExecOnCancelsTheReplicaPaths(t *testing.T) {
+	const warning = "add --exec-on always"
+	h := newTestHost(t)
+	expectText(t, h.configure(Request{User: h.user, Settings: set("proxy-replica-paths", "/a")}), "!"+warning)
+	expectText(t, h.configure(Request{Settings: set("exec-on", "primary")}), "!"+warning)
+	expectText(t, h.configure(Request{Settings: set("proxy-replica-paths", "/b")}), warning)
+	expectText(t, h.configure(Request{Settings: set("proxy-replica-paths", "/c", "exec-on", "always")}), "!"+warning)
+}
+
 func TestSetupWarnsIfAKeptFlagCancelsTheReplicaPaths(t *testing.T) {
 	const warning = "takes precedence over --proxy-replica-paths"
 	h := newTestHost(t)
