@@ -49,7 +49,7 @@ func TestLargeRecord(t *testing.T) {
 			}
 			return all
 		}
-		p.a.Claim(&Claimant{Epoch: 5, Renewed: func(time.Duration) {}, Held: held})
+		p.a.Claim(&Claimant{Epoch: 5, Renewed: func(_, _ time.Duration) {}, Held: held})
 		p.lead(p.a, 1, 1, 1, 1)
 		first := beside()
 		p.lead(p.a, 1, 1, 1, 1)
@@ -73,7 +73,7 @@ func TestLargeRecord(t *testing.T) {
 		}
 
 		databases = 10
-		p.b.Claim(&Claimant{Epoch: 6, Renewed: func(time.Duration) {}, Held: held})
+		p.b.Claim(&Claimant{Epoch: 6, Renewed: func(_, _ time.Duration) {}, Held: held})
 		p.lead(p.b, 2, 1, 1, 1, 2)
 		text, _, err = storeAdapter{st}.Read(t.Context(), Key(voterID))
 		if got := beside(); err != nil || got != "" || !strings.HasPrefix(string(text), `{"version":1,`) {
@@ -88,7 +88,7 @@ func TestOtherContent(t *testing.T) {
 	p := newPair(t, m)
 	large := make([]byte, maxRecord)
 	rand.Read(large)
-	p.a.Claim(&Claimant{Epoch: 5, Renewed: func(time.Duration) {}, Held: func(Held) Held { return Held{"app": {Parts: []Part{{Data: large}}}} }})
+	p.a.Claim(&Claimant{Epoch: 5, Renewed: func(_, _ time.Duration) {}, Held: func(Held) Held { return Held{"app": {Parts: []Part{{Data: large}}}} }})
 	p.lead(p.a, 1, 1, 1, 1)
 	for _, key := range m.Keys() {
 		if IsContent(voterID, key) {

@@ -48,7 +48,7 @@ func TestOneWriteASecond(t *testing.T) {
 			t.Fatal(err)
 		}
 		var txid atomic.Uint64
-		v.Claim(&Claimant{Epoch: 1, Renewed: func(time.Duration) {}, Held: func(Held) Held {
+		v.Claim(&Claimant{Epoch: 1, Renewed: func(_, _ time.Duration) {}, Held: func(Held) Held {
 			return Held{"app": {Archived: state.Position{Epoch: 1, TXID: walstream.TXID(txid.Load())}}}
 		}})
 		log := func(Raft) (Raft, error) { return Raft{}, nil }

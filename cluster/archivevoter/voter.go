@@ -67,9 +67,9 @@ type Claimant struct {
 	// receives the stored set and returns the new set, or nil for no change. It must return nil until this host
 	// has been promoted to primary. It must not block.
 	Held func(old Held) Held
-	// Renewed is called after each lease renewal, with the time until which the primary may rely on the lease.
-	// That time already allows for a safety margin.
-	Renewed func(until time.Duration)
+	// Renewed is called after each lease renewal, with the time at which it was sent and the time until which the
+	// primary may rely on the lease. The latter already allows for a safety margin.
+	Renewed func(sent, until time.Duration)
 }
 
 // New returns a Voter. It does not contact the store.
@@ -336,7 +336,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	v.writtenTerm, v.writtenAt = term, sent
 	v.mu.Unlock()
 	if primary != nil {
-		primary.Renewed(sent + v.cfg.Timing.Lease - v.cfg.Timing.Margin)
+		primary.Renewed(sent, sent+v.cfg.Timing.Lease-v.cfg.Timing.Margin)
 	}
 	return v.reg.record, nil
 }

@@ -114,7 +114,7 @@ func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 // a pointer to the host's lease deadline, which each renewal updates.
 func (p *pair) claim(v *Voter, epoch, txid uint64) (until *time.Duration) {
 	until = new(time.Duration)
-	v.Claim(&Claimant{Epoch: epoch, Renewed: func(u time.Duration) { *until = u }, Held: func(Held) Held {
+	v.Claim(&Claimant{Epoch: epoch, Renewed: func(_, u time.Duration) { *until = u }, Held: func(Held) Held {
 		return Held{"app": {Archived: state.Position{Epoch: walstream.Epoch(epoch), TXID: 1}, Parts: []Part{{To: state.Position{Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid)}, Data: []byte("x")}}}}
 	}})
 	return until

@@ -62,12 +62,15 @@ func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sen
 //
 // The node may be the primary itself. It may also be a non-voter, whose grant counts once it becomes a voter.
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
-	h.sent[node] = max(h.sent[node], sent)
+	h.Responded(node, sent)
 	until := sent + timing.Lease - timing.Margin
 	if h.Promised(node, until); h.expiries[node] == until {
 		h.grants[node] = timing
 	}
 }
+
+// Responded records the send time of a renewal that a node has granted. It does not extend the lease.
+func (h *Holder) Responded(node string, sent time.Duration) { h.sent[node] = max(h.sent[node], sent) }
 
 // The Promised method records that a node has granted the lease until the given time. It never shortens an
 // existing grant. Unlike [Holder.Granted], it subtracts no safety margin, so the caller must do that.
@@ -96,6 +99,18 @@ func (h *Holder) Fresh(node string, now time.Duration) bool {
 
 // Heard returns the send time of the newest renewal that a node has granted, or zero if there is none.
 func (h *Holder) Heard(node string) time.Duration { return h.sent[node] }
+
+// RenewedAfter reports whether a quorum has granted renewals that were sent after the given time. A sole voter needs none.
+func (h *Holder) RenewedAfter(t time.Duration) bool {
+	granted := 0
+	for _, v := range h.voters {
+		if h.sent[v] > t {
+			granted++
+		}
+	}
+	renewed := h.Sole() || majority.Of(len(h.voters)).Reached(granted)
+	return renewed && !h.resigned
+}
 
 // Resign ends the lease permanently.
 func (h *Holder) Resign() { h.resigned = true }

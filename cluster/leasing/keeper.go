@@ -247,14 +247,16 @@ func (k *Keeper) Unheard(length time.Duration) {
 // In a two-host cluster, the primary can write its lease to the archive to block a takeover. The
 // ArchivePromised method makes such writes count as a voter's grants, until [Keeper.Strike] is called.
 //
-// After each successful write, call the returned function with the lease's new expiry time.
-func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
+// After each successful write, call the returned function with the time at which the write was sent and the lease's
+// new expiry time.
+func (k *Keeper) ArchivePromised(id string) func(sent, until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
 	k.mu.Unlock()
-	return func(until time.Duration) {
+	return func(sent, until time.Duration) {
 		k.change(func() {
 			if !k.archiveIgnored {
+				k.holder.Responded(id, sent)
 				k.holder.Promised(id, until)
 			}
 		})
@@ -389,6 +391,18 @@ type Lease struct {
 
 // Valid reports whether the primary may write now.
 func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
+
+// WatchRenewal returns a function that reports whether a quorum has granted a renewal that was sent after this call. That
+// proves that the primary was not isolated at the time of the call, which a valid lease does not.
+func (l Lease) WatchRenewal() (renewed func() bool) {
+	k, since := l.keeper, clock.Now()
+	return func() bool {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.untilLocked() // updates the voters
+		return k.holder.RenewedAfter(since)
+	}
+}
 
 // Until returns the lease's current expiry time, for comparison with time.Now. While a sole voter holds the
 // lease, that time is far in the future.

@@ -90,7 +90,7 @@ func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *
 	if err := l.voter.Create(t.Context(), archivevoter.Raft{}); err != nil {
 		t.Fatal(err)
 	}
-	l.voter.Claim(&archivevoter.Claimant{Epoch: 1, Renewed: func(time.Duration) {}, Held: func(old archivevoter.Held) archivevoter.Held {
+	l.voter.Claim(&archivevoter.Claimant{Epoch: 1, Renewed: func(_, _ time.Duration) {}, Held: func(old archivevoter.Held) archivevoter.Held {
 		if err := maker.Prepare(t.Context(), t.Context(), "app", old["app"]); err != nil {
 			t.Error(err)
 		}
