@@ -73,7 +73,8 @@ func (n *Node) Status(context.Context) api.Status {
 		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
 		BadGateways: n.proxies.BadGateways(),
 		Renamed:     n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
-		RecoveredReplica: n.recoveredReplica,
+		RecoveredReplica:  n.recoveredReplica,
+		ReplacedByWitness: n.hostsReplacedByWitness(),
 	})
 }
 

@@ -23,7 +23,7 @@ func (n *Node) newSession(ctx context.Context, end func(), r cluster.PrimaryTerm
 		end()
 	}
 	first := role.NewFirstWrite()
-	current := &role.Session{Ctx: ctx, End: endBecause, First: first, Began: time.Now(),
+	current := &role.Session{Ctx: ctx, End: endBecause, Silent: r.Silent, First: first, Began: time.Now(),
 		Session: n.newDatabaseSession(r, publisher, first.Record, endBecause)}
 	// The barrier and the archiver refer to the session, so they are built last.
 	current.Barrier = n.newBarrier(current, r)

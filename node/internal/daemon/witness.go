@@ -71,6 +71,28 @@ func (n *Node) eventRole(r cluster.Role) string {
 // The check matters in a cluster with a witness, a voter that stores no data. The witness's vote can keep the
 // primary in its role even though no commit can reach a quorum.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
+	unreachable := n.missingReplicas(silent, have, voters)
+	if len(unreachable) == 0 {
+		return nil
+	}
+	names := strings.Join(unreachable, " and ")
+	return fmt.Errorf("%w: no response from %s, and the witness stores no data; "+
+		"the commits are on this host and will be sent to %s after a reconnect; "+
+		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewReplicas, names, names, unreachable[0])
+}
+
+// hostsReplacedByWitness returns the names of the silent hosts without which no commit can reach a quorum, if this node is
+// primary nevertheless.
+func (n *Node) hostsReplacedByWitness() []string {
+	term := n.roles.Session()
+	if term == nil || !term.Valid() {
+		return nil
+	}
+	return n.missingReplicas(term.Silent, nil, n.cluster.Voters())
+}
+
+// missingReplicas returns the sorted names of the silent voters if [Node.checkEnoughReplicas] fails, and otherwise nil.
+func (n *Node) missingReplicas(silent func(id string) bool, have, voters []string) []string {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
@@ -84,12 +106,9 @@ func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []s
 			unreachable = append(unreachable, s.Nodes[id].Name)
 		}
 	}
-	if majority.Of(len(voters)).Reached(len(keepers)-len(unreachable)) || len(unreachable) == 0 {
+	if majority.Of(len(voters)).Reached(len(keepers) - len(unreachable)) {
 		return nil
 	}
 	slices.Sort(unreachable)
-	names := strings.Join(unreachable, " and ")
-	return fmt.Errorf("%w: no response from %s, and the witness stores no data; "+
-		"the commits are on this host and will be sent to %s after a reconnect; "+
-		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewReplicas, names, names, unreachable[0])
+	return unreachable
 }

@@ -15,9 +15,11 @@ type Session struct {
 	Ctx     context.Context // canceled when the term ends
 	End     func(why error) // ends the term early, so that another node can take over
 	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
-	First   *FirstWrite
-	Began   time.Time
-	Exits   atomic.Int64 // counts the voters' announcements of their exit
+	// Silent reports whether a node has not renewed the lease for so long that callers should not wait for it.
+	Silent func(node string) bool
+	First  *FirstWrite
+	Began  time.Time
+	Exits  atomic.Int64 // counts the voters' announcements of their exit
 
 	// opened records that this primary has finished making its databases writable. It stays set for the term.
 	opened atomic.Bool
