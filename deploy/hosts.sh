@@ -18,7 +18,6 @@
 #   --archive URL        back up continuously to this location; repeatable
 #   --env FILE           a .env file with variables for lsnode and the application
 #   --exec-health PATH   the page that shows whether the application has started
-#   --proxy-sync         make confirmed write requests survive a failover
 #   --token TOKEN        the token of a lost cluster, to recover it from --archive on empty hosts
 #   --adopt-archive      recover from --archive although the token is lost too
 #   --replace            rename a new host's file that is not a replica; applies to this run only

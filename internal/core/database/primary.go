@@ -263,6 +263,7 @@ func (r *Primary) drainAndFence(c *capture.Capture) {
 	// Releasing the phase's lock first would let a waiting writer commit, possibly too late to be captured.
 	lock, ok := r.Session.Phase.take(r.Database)
 	if !ok {
+		r.Session.Drained.Store(r.Database.Name, true)
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), tailWait)
@@ -279,7 +280,9 @@ func (r *Primary) drainAndFence(c *capture.Capture) {
 	if err != nil {
 		r.Session.Undrained.Store(r.Database.Name, true)
 		r.Database.Logger.Debug("cannot capture the last commits of the term", "database", r.Database.Name, "error", err)
+		return
 	}
+	r.Session.Drained.Store(r.Database.Name, true)
 }
 
 // tailWait limits how long drainAndFence waits for an application's write transaction to finish.

@@ -33,7 +33,10 @@ type Session struct {
 	Phase   Phase
 	// Undrained has the names of the databases whose writers the end of the term could not block in time.
 	Undrained sync.Map
-	Register  func(ctx context.Context, db string) error // adds a new database to the cluster state
+	// Drained has the names of the databases that the end of the term has fenced with all their commits logged. A
+	// database whose capture had already stopped is in neither set.
+	Drained  sync.Map
+	Register func(ctx context.Context, db string) error // adds a new database to the cluster state
 	// Registered reports whether a database was ever added to the cluster state. It also returns true for a
 	// removed database, so that the primary does not add it again. A nil function is treated as returning true.
 	Registered func(db string) bool

@@ -25,6 +25,8 @@ type Proxies struct {
 	*role.Roles
 	*proxyGroup // shared with the Supervisor
 	Sync        func(ctx context.Context, database string) (api.Synced, error)
+	// Transferred reports whether a term has ended with a successor that has all of its commits. Set it before Open.
+	Transferred func(*role.Session) bool
 	HookWait    HookWait
 
 	// haltedAt is when this node last stopped passing on writes in order to hand over, or nil.

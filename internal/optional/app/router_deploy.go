@@ -13,7 +13,7 @@ import (
 func (r *router) supervisor() lifecycle.Supervisor {
 	return lifecycle.Supervisor{Phase: r.Phase, Standby: r.Standby, Epoch: r.Epoch, Sample: r.Sample,
 		WriteResult: r.recordWrite, HookPending: r.hookPending, DialFailed: r.dialFailed, TrackRead: r.trackRead,
-		ReadServed: r.readServed, ReadRepeated: r.readRepeated, Opening: r.Roles.Opening,
+		TrackPage: r.trackPage, ReadServed: r.readServed, ReadRepeated: r.readRepeated, Opening: r.Roles.Opening,
 		ManyDatabases: r.Shared.ManyDatabases, AwaitCPU: r.Shared.AwaitCPU,
 		PrimaryOnly: r.Config.ExecOn == config.ExecPrimary}
 }

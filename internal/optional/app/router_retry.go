@@ -5,6 +5,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,10 +14,11 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/node/api"
 )
 
-// earlierTimeout limits the wait for commits from before a request. It is longer than syncTimeout, because they may be
-// another tenant's large import, which should delay the request rather than fail it. They cannot be skipped: nothing
+// earlierTimeout replaces syncTimeout for commits from before a request. It is longer, because they may belong to
+// another tenant, whose trouble should delay the request rather than fail it. They cannot be skipped: nothing
 // shows which databases a request has read. The wait ends sooner if the term ends or too few voters are reachable.
 const earlierTimeout = 20 * time.Second
 
@@ -54,18 +56,19 @@ func (w *syncWindow) syncEarlier(ctx context.Context) error {
 	if len(w.earlier) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, earlierTimeout)
+	ctx, cancel := w.whileAdvancing(ctx, earlierTimeout)
 	defer cancel()
+	retryUntil := time.Now().Add(earlierTimeout)
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentSyncs)
 	for _, c := range w.earlier {
 		group.Go(func() error {
 			for { // After an error, capture may be about to stop, as when a tenant is deleted.
 				err := w.confirm(ctx, c)
-				if err == nil || w.captured(c.Database) == nil || w.deleted(c.Database) || w.removed(c.Database) {
+				if err == nil || w.confirmsOneCopy(err) || w.captured(c.Database) == nil || w.deleted(c.Database) || w.removed(c.Database) {
 					return nil
 				}
-				if !w.transient(c.Database, err) || !backoff.Sleep(ctx, adoptionPoll) {
+				if !w.transient(c.Database, err) || time.Now().After(retryUntil) || !backoff.Sleep(ctx, adoptionPoll) {
 					return err
 				}
 			}
@@ -80,7 +83,13 @@ func (w *syncWindow) confirm(ctx context.Context, c database.Commit) error {
 	if w.Shared.FileMayOverrideLog() || barrier.DurablePosition(w.Cluster.Self(), c.Database).Compare(c.Position) < 0 {
 		return w.Sync(ctx, c.Database)
 	}
+	if w.acceptsOneCopy() && !barrier.QuorumReachable() {
+		return nil
+	}
 	if _, err := barrier.Wait(ctx, w.term.Ctx, c.Database, c.Position); err != nil {
+		if w.acceptsOneCopy() && errors.Is(err, api.ErrFewReplicas) {
+			return nil
+		}
 		return fmt.Errorf("wait for a majority to store an earlier commit of %s: %w", c.Database, err)
 	}
 	w.term.Unconfirmed.Confirm(c.Database, c.Position)

@@ -34,10 +34,11 @@ const (
 	// troubleWindow is how long commits to a database that the primary has refused keep bookmarks unknown. After
 	// that, the trouble is likely to last, and must not send everyone's reads to the primary.
 	troubleWindow = 10 * time.Second
-	// syncTimeout limits a sync's wait for a quorum, and its wait for a modified database that cannot be captured.
+	// syncTimeout limits a sync's wait for a quorum that makes no progress, and its wait for a modified database that
+	// cannot be captured.
 	syncTimeout = 5 * time.Second
-	// adoptionTimeout limits the wait for a database that is being adopted. An adoption queries every host, and waits
-	// five seconds, up to twice, for one that has failed but still counts as alive.
+	// adoptionTimeout limits the wait for the adoption of a new database to start or to be retried. An adoption queries
+	// every host, and waits five seconds, up to twice, for one that has failed but still counts as alive.
 	adoptionTimeout = 15 * time.Second
 	// adoptionPoll is how often a sync checks whether a modified database is being captured.
 	adoptionPoll = 5 * time.Millisecond
@@ -250,6 +251,8 @@ func (w *syncWindow) sync(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = cmp.Or(w.checkTerm(w.term), err) }()
+	ctx, cancel := context.WithTimeout(ctx, maxSyncWait)
+	defer cancel()
 	if err := w.flushModified(ctx); err != nil {
 		return err
 	}
@@ -274,32 +277,36 @@ func (w *syncWindow) checkDisplaced() error {
 }
 
 // syncLogged waits until the commits that were logged in the window are on a quorum.
-func (w *syncWindow) syncLogged(ctx context.Context) (err error) {
+func (w *syncWindow) syncLogged(ctx context.Context) error {
 	timeout := syncTimeout
 	if w.loggedEarlier {
 		timeout = earlierTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := w.whileAdvancing(ctx, timeout)
 	defer cancel()
 	names, number := w.term.Ledger.CommittedAfter(w.synced)
 	names = slices.DeleteFunc(names, func(name string) bool { return !proxied(w.Config, name) })
+	if err := w.syncAll(ctx, names, time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	w.synced = number
+	return nil
+}
+
+// syncAll calls syncOne for the given databases concurrently.
+func (w *syncWindow) syncAll(ctx context.Context, names []string, retryUntil time.Time) error {
 	if len(names) == 1 { // the usual case needs no goroutine
-		err = w.syncOne(ctx, names[0])
-	} else {
-		group, ctx := errgroup.WithContext(ctx)
-		group.SetLimit(maxConcurrentSyncs)
-		for _, name := range names {
-			// Concurrent requests have each other's commits in their windows.
-			if d := w.Databases.Known(name); d == nil || !d.LogSynced(w.term.Epoch) {
-				group.Go(func() error { return w.syncOne(ctx, name) })
-			}
+		return w.syncOne(ctx, names[0], retryUntil)
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentSyncs)
+	for _, name := range names {
+		// Concurrent requests have each other's commits in their windows.
+		if d := w.Databases.Known(name); d == nil || !d.LogSynced(w.term.Epoch) {
+			group.Go(func() error { return w.syncOne(ctx, name, retryUntil) })
 		}
-		err = group.Wait()
 	}
-	if err == nil {
-		w.synced = number
-	}
-	return err
+	return group.Wait()
 }
 
 // flushModified logs all commits of the window. It waits for modified databases that are being adopted or reopened.
@@ -328,7 +335,8 @@ func (w *syncWindow) flushModified(ctx context.Context) error {
 }
 
 // awaitFlush retries the flush of a database if it was modified in the window, or has unlogged commits from shortly
-// before it. The timeouts count from began.
+// before it. The timeouts count from began, and limit only the retries: a flush that is reading a large commit, as after a
+// VACUUM, may last as long as ctx.
 func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Time) error {
 	timeout := syncTimeout
 	if d := w.Databases.Known(name); d != nil && d.Capture.Running() { // another database's adoption may have used up the time
@@ -341,15 +349,13 @@ func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Tim
 		if d := w.Databases.Known(name); d != nil && d.Progress.NotCreated() {
 			timeout = adoptionTimeout
 			notify.Signal(d.Retry)
-		} else if d != nil && d.Progress.Opening() {
-			timeout = adoptionTimeout
+		} else if d != nil && d.Progress.Opening() { // the node may be scanning a large file
+			timeout = max(adoptionTimeout, time.Since(began)+flushPatience)
 		} else if d != nil && first { // an import may have kept the database locked until now
 			notify.Signal(d.Retry)
 		}
-		limited, cancel := context.WithDeadline(ctx, began.Add(timeout))
-		err := w.flush(limited, name, true)
-		retry := err != nil && w.checkTerm(w.term) == nil && backoff.Sleep(limited, adoptionPoll)
-		cancel()
+		err := w.flush(ctx, name, true)
+		retry := err != nil && w.checkTerm(w.term) == nil && time.Since(began) < timeout && backoff.Sleep(ctx, adoptionPoll)
 		if !retry {
 			return err
 		}
@@ -357,14 +363,15 @@ func (w *syncWindow) awaitFlush(ctx context.Context, name string, began time.Tim
 	return nil
 }
 
-// syncOne syncs a database that has new commits in the ledger. Its capture may be starting or may have stopped.
-func (w *syncWindow) syncOne(ctx context.Context, name string) error {
+// syncOne syncs a database that has new commits in the ledger. Its capture may be starting or may have stopped, so syncOne
+// retries until the given time.
+func (w *syncWindow) syncOne(ctx context.Context, name string, retryUntil time.Time) error {
 	for {
 		err := w.Sync(ctx, name)
-		if err == nil || w.deleted(name) || w.removed(name) {
+		if err == nil || w.confirmsOneCopy(err) || w.deleted(name) || w.removed(name) {
 			return nil
 		}
-		if !w.transient(name, err) || !backoff.Sleep(ctx, adoptionPoll) {
+		if !w.transient(name, err) || time.Now().After(retryUntil) || !backoff.Sleep(ctx, adoptionPoll) {
 			return err
 		}
 	}

@@ -40,7 +40,7 @@ const (
 )
 
 // The primary's proxy adds the latest commit positions to a response, so that the client can later read its own
-// writes. markTimeout limits the wait for those positions, including the optional wait for a quorum after a
+// writes. markTimeout limits the wait for those positions, including the wait for a quorum after a
 // write, unless a [ChangeTracker] performs that wait.
 const markTimeout = 5 * time.Second
 
@@ -123,10 +123,11 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, node string) error
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
-		if t.p.cfg.Rules.Sync {
+		if !t.p.cfg.Rules.NoSync {
 			t.syncChanges = t.trackChanges()
 		}
 	}
+	t.syncPage = t.trackPage(node)
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	a.cancel = cancel

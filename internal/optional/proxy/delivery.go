@@ -76,11 +76,13 @@ type delivery struct {
 	// request.
 	writable uint64
 	// The before field holds each database's position from just before the request. After a write, the proxy
-	// waits for a quorum only on databases that have advanced. The field is empty unless Rules.Sync enables
+	// waits for a quorum only on databases that have advanced. The field is empty if Rules.NoSync disables
 	// that wait.
 	before Marks
 	// syncChanges replaces that comparison if the cluster is a [ChangeTracker].
 	syncChanges func(context.Context) error
+	// syncPage, unless it is nil, waits for the commits that the primary has made during the current attempt at a read.
+	syncPage func(context.Context) error
 	// standby is the value of headerStandby while this node forwards the request to a follower.
 	standby []string
 	// onRepeated is set while a failed read is repeated on the primary, and is called before that response is passed on.

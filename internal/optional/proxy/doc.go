@@ -28,8 +28,9 @@
 //     carries this proxy's Lsnode-Via value twice is a loop and receives 508.
 //   - If a node stops being primary before it has read a write's commits from the WAL, the client receives 502
 //     instead of the application's response. The application's own 5xx responses are still passed on.
-//   - With Rules.Sync, the proxy waits for a quorum before a write's response starts, and again before its body
-//     ends. If the second wait fails, the response is aborted.
+//   - Unless Rules.NoSync is set, the proxy waits for a quorum before a write's response starts, and again before its
+//     body ends. If the second wait fails, the response is aborted. A read on the primary may write too, so it waits at
+//     the same points if anything was committed meanwhile, except on a path in Rules.ReplicaPaths.
 //   - The proxy's error pages contain no internal error text.
 //
 // While there is no primary, or the application is not up yet, requests that have not been delivered are held

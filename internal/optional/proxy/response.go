@@ -102,8 +102,13 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 // responseMarks returns the database positions to send to the client along with the local application's
 // response. They cover every commit that the application may have seen while it handled the request.
 //
-// For a write request, responseMarks also waits for a quorum if the proxy is configured to do so.
+// Unless Rules.NoSync is set, responseMarks also waits for a quorum to store the commits that the request may have made.
 func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
+	if t.syncPage != nil {
+		if err := t.syncPage(ctx); err != nil {
+			return Marks{}, fmt.Errorf("%w: %w", errUnconfirmed, err)
+		}
+	}
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
 	}
@@ -128,7 +133,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 			"error", err)
 		marks = Marks{Unknown: true}
 	}
-	if t.class.mayWrite() && t.p.cfg.Rules.Sync && t.syncChanges == nil {
+	if t.class.mayWrite() && !t.p.cfg.Rules.NoSync && t.syncChanges == nil {
 		return marks, t.sync(ctx, marks)
 	}
 	return marks, nil
@@ -146,10 +151,20 @@ func (t *delivery) trackChanges() func(context.Context) error {
 	return nil
 }
 
+// trackPage returns the function that confirms the commits of a read that goes to the given node, or nil if it needs
+// none. With Rules.ReplicaPaths, every read is of a listed path, which the operator has declared free of side effects.
+func (t *delivery) trackPage(node string) func(context.Context) error {
+	track, rules := t.p.cfg.Supervisor.TrackPage, &t.p.cfg.Rules
+	if track == nil || node != "" || t.class != read || rules.NoSync || len(rules.ReplicaPaths) > 0 {
+		return nil
+	}
+	return track()
+}
+
 // syncBaseline returns the database positions before a request, so that the proxy can later wait for a quorum
-// on just the databases that changed. The result is empty unless Rules.Sync enables that wait.
+// on just the databases that changed. The result is empty if Rules.NoSync disables that wait.
 func (p *Proxy) syncBaseline() Marks {
-	if !p.cfg.Rules.Sync {
+	if p.cfg.Rules.NoSync {
 		return Marks{}
 	}
 	return p.cfg.Cluster.Seen()

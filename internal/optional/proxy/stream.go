@@ -106,7 +106,9 @@ func (a *attempt) cancelWhen(ctx context.Context, obsolete func(View) bool) {
 // quorum before that body ends. A 5xx response claims no success, and an upgraded connection has no end that
 // could confirm anything.
 func (t *delivery) syncsBody(resp *http.Response) bool {
-	return t.p.cfg.Rules.Sync && t.class.mayWrite() && resp.Request.URL.Host == applicationHost &&
+	syncsWrite := t.class.mayWrite() && !t.p.cfg.Rules.NoSync
+	syncs := syncsWrite || t.syncPage != nil
+	return syncs && resp.Request.URL.Host == applicationHost &&
 		resp.Body != http.NoBody && resp.StatusCode >= http.StatusOK && resp.StatusCode < http.StatusInternalServerError
 }
 

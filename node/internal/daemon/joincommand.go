@@ -68,7 +68,8 @@ func (j joinCommandLine) hostFlags() (words []string) {
 	defaults, _ := config.Config{Name: c.Name, Exec: c.Exec, Proxies: c.Proxies, ProxyRules: rules}.WithDefaults() // fails only for a path
 	return slices.Concat(words, repeatFlag("--proxy-always-primary", rules.AlwaysPrimary), repeatFlag("--proxy-passthrough", rules.Passthrough),
 		repeatFlag("--proxy-replica-paths", rules.ReplicaPaths),
-		repeatFlag("--proxy-db", c.ProxyDatabases), repeatFlag("--proxy-trusted", rules.Trusted), switchFlag("--proxy-sync", rules.Sync),
+		repeatFlag("--proxy-db", c.ProxyDatabases), repeatFlag("--proxy-trusted", rules.Trusted),
+		switchFlag("--proxy-sync", rules.Sync), switchFlag("--proxy-sync=false", rules.NoSync),
 		waitFlag("--proxy-wait", rules.Wait, defaultProxyWait), waitFlag("--proxy-hold", rules.Hold, 0),
 		valueFlag("--exec", c.Exec, ""), valueFlag("--exec-primary", c.ExecPrimary, ""), valueFlag("--exec-dir", c.ExecDir, ""),
 		valueFlag("--exec-env-file", c.ExecEnvFile, ""), valueFlag("--exec-health", c.ExecHealth, ""),

@@ -41,6 +41,9 @@ func TestJoinCommand(t *testing.T) {
 			ArchivePolicy: policy.Policy{Retention: time.Hour}, Changes: []string{"*"}, ChangesTo: []string{"crm=https://h/secret"}}, free},
 			"lsnode join --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --proxy :80=localhost:3000 --proxy-sync --proxy-hold 0s " +
 				"--exec 'exec bin/server' --exec-on always --exec-restart never --file-mode 0660 --archive-retention 1h0m0s --changes '*' --changes-to 'crm=…'"},
+		{joinCommandLine{"10.0.0.1:7400", "127.0.0.1:7480", nil, &config.Config{DataDir: "/d", Proxies: archived.Proxies,
+			ProxyRules: proxy.Rules{NoSync: true}}, free},
+			"lsnode join --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --proxy :80=localhost:3000 --proxy-sync=false"},
 		// The join command repeats this node's archive, timing and NATS settings, but omits the NATS password.
 		{joinCommandLine{"10.0.0.1:7400", "127.0.0.1:7480", nil, archived, free},
 			"lsnode join --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --db-dir /srv/tenants --db-dir-nested --proxy :80=localhost:3000 " +

@@ -108,7 +108,7 @@ func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 
 		resume()
 		time.Sleep(time.Second)
-		time.AfterFunc(15*time.Second, s.stall()) // like a large import, this takes longer than a request's own commits may
+		time.AfterFunc(15*time.Second, s.stall()) // like a large import
 		s.want("POST", "when the tenant recovers during the wait", http.StatusOK)
 		s.wantOnMajority(s.leader, "queue")
 		if left := s.leader.node.Load().roles.Session().Unconfirmed.Recent(time.Now()); len(left) > 0 {

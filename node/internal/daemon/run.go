@@ -233,6 +233,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.vote.Start(local, n.cluster, n.archive)
 	n.app = app.NewSupervisor(n.roles, execEnv, n.publishSettings)
 	n.proxies = app.NewProxies(n.app, tracker, n.Sync)
+	n.proxies.Transferred = n.handover.Transferred
 	n.deployer = app.NewDeployer(n.app)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)

@@ -173,6 +173,18 @@ func (b *Barrier) Holders(db string, pos walstream.Position) []string {
 	return b.holdersLocked(db, pos, voters)
 }
 
+// OnQuorum reports whether a commit of this term is known to be durable on a quorum. Unlike [Barrier.Majority], it visits
+// no other database, and remembers the earlier evidence after the term has ended.
+func (b *Barrier) OnQuorum(db string, pos walstream.Position) bool {
+	voters, current := b.voters()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if max(b.acked[db].TXID, b.cached.TXIDs[db]) >= pos.TXID {
+		return true
+	}
+	return current && majority.Of(len(voters)).Reached(len(b.holdersLocked(db, pos, voters)))
+}
+
 // QuorumReachable reports whether enough voters are reachable to store a new commit.
 func (b *Barrier) QuorumReachable() bool {
 	voters, ok := b.voters()

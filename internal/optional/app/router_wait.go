@@ -1,0 +1,64 @@
+package app
+
+// This file decides how long a request waits for a quorum, and when it does without one.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/majority"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+const (
+	// maxSyncWait limits a request's whole wait for its commits. The manual's load balancers allow for it.
+	maxSyncWait = time.Minute
+	// advancePoll is how often a long wait checks whether the transfer still advances.
+	advancePoll = 500 * time.Millisecond
+)
+
+// whileAdvancing returns a context for a wait for a quorum. After the given time, it ends as soon as the transfer no longer
+// advances. A slow quorum is no reason to fail: the commits are stored, and the client would repeat them.
+func (w *syncWindow) whileAdvancing(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	watcher := time.AfterFunc(least, func() {
+		defer cancel()
+		for w.advancing() && backoff.Sleep(ctx, advancePoll) {
+		}
+	})
+	return ctx, func() { watcher.Stop(); cancel() }
+}
+
+// advancing reports whether enough voters for a quorum are still storing commits.
+//
+// Only a follower can tell a slow transfer from a stalled one, because it also needs time to write a large commit to its
+// replica. It announces a problem once it has stalled; see [health.StallDetector].
+func (w *syncWindow) advancing() bool {
+	voters, storing := w.Cluster.Voters(), 0
+	for _, id := range w.Cluster.State().Keepers(voters) {
+		member, _ := w.Cluster.Gossip(id)
+		keepsUp := member.Problem == "" && !w.term.Silent(id)
+		if id == w.Cluster.Self() || archivevoter.Is(id) || keepsUp {
+			storing++
+		}
+	}
+	return majority.Of(len(voters)).Reached(storing)
+}
+
+// acceptsOneCopy reports whether this node's disk suffices while a witness stands in for a database host. Otherwise the
+// failure of either host would fail all writes, although the cluster has a primary.
+func (w *syncWindow) acceptsOneCopy() bool { return !w.Config.ProxyRules.Sync }
+
+// confirmsOneCopy reports whether a sync that has failed with err still confirms its commits.
+//
+// A host counts as unreachable only after two lease durations. If the term is valid afterwards, which the caller must
+// check, the witness has renewed the lease without that host. An isolated primary therefore never confirms one copy
+// unless the host was silent before.
+func (w *syncWindow) confirmsOneCopy(err error) bool {
+	failed, ok := errors.AsType[*api.NotSynced](err)
+	return ok && w.acceptsOneCopy() && errors.Is(err, api.ErrFewReplicas) &&
+		w.term.Barrier.DurablePosition(w.Cluster.Self(), failed.Database).Compare(failed.Position) >= 0
+}
