@@ -9,7 +9,8 @@
 //     Workloads at those levels are controls. If a control passes, the suite could not detect that kind of bug, so the
 //     run fails.
 //  2. All promised workloads (workloads.go) run concurrently during the faults of package chaos. The seed determines
-//     the faults and the clients' choices, but not their timing.
+//     the faults and the clients' choices, but not their timing. The proxy has its defaults, except that followers serve
+//     reads in about half of the rounds.
 //
 // The exit status is 1 if a promise is broken, if a workload never succeeds, or if over 1% of its histories stay
 // undecided. A round that breaks a promise keeps its directory, with the nodes' logs, the faults (history.jsonl), the
@@ -28,7 +29,7 @@
 //
 //	Control                              Fault                                Result
 //	"Lsnode-Commit: no", or the proxy    The primary is isolated.             A write is lost.
-//	  without --proxy-sync
+//	  with --proxy-sync=false
 //	The Go driver, if its callback       The primary loses and regains its    A write is lost.
 //	  discards the context                 role between a commit and its
 //	                                       sync.
@@ -178,9 +179,13 @@ func runRandom(ctx context.Context, o chaos.Options, plans []chaos.RigPlan, l lo
 		if ctx.Err() != nil {
 			break
 		}
-		fmt.Printf("round %d of %d: %s\n", i+1, len(plans), p)
+		var flags []string
+		if p.Seed%2 == 1 {
+			flags = localReads
+		}
+		fmt.Printf("round %d of %d: %s, flags %q\n", i+1, len(plans), p, flags)
 		began := time.Now()
-		result, err := runRound(ctx, o, p, []string{"--proxy-sync"}, func(r *round, ctx context.Context) error {
+		result, err := runRound(ctx, o, p, flags, func(r *round, ctx context.Context) error {
 			return r.playRandom(ctx, p, l)
 		})
 		if err != nil {

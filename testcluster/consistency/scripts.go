@@ -24,14 +24,18 @@ type script struct {
 	steps     func(*stage, context.Context) error
 }
 
+// localReads lets the followers' applications serve reads, so that bookmarks matter.
+var localReads = []string{"--exec-on", "always"}
+
 var scripts = []script{
-	{"isolated primary", []string{"--proxy-sync"},
-		[]*workload{sqlRetry, execRetry, driverRetry, proxyRetry, sqlSyncedRead, sqlLockedRead, noWait, plainRead}, (*stage).isolatePrimary},
-	{"isolated primary without --proxy-sync", nil,
-		[]*workload{sqlRegister, proxyNoSync}, (*stage).isolatePrimary},
+	{"isolated primary", nil,
+		[]*workload{sqlRetry, execRetry, driverRetry, proxyRetry, isolatedLink, sqlSyncedRead, sqlLockedRead, noWait, plainRead},
+		(*stage).isolatePrimary},
+	{"isolated primary with --proxy-sync=false", []string{"--proxy-sync=false"},
+		[]*workload{sqlRegister, proxyNoSync, linkNoSync}, (*stage).isolatePrimary},
 	{"failover and switchover before a sync", nil,
 		[]*workload{driverAppend, driverNoContext}, (*stage).stallAcrossFailover},
-	{"isolated follower", []string{"--proxy-sync"},
+	{"isolated follower", localReads,
 		[]*workload{sqlStream, sqlBookmark, proxyBookmark, proxyCookies, sqlLockedRead, plainRead, sqlNoBookmark, proxyNoBookmark},
 		(*stage).isolateFollower},
 	{"large commits", nil,

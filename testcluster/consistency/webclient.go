@@ -28,6 +28,25 @@ func (c *client) proxyWithRetries(ctx context.Context, n *testcluster.Node, o *m
 	}
 }
 
+// link sends a write as a GET through the node's proxy, to a path that no flag lists. Clients and proxies may repeat a GET,
+// and a repetition that changes nothing confirms nothing.
+func (c *client) link(ctx context.Context, n *testcluster.Node, o *model.Op) {
+	c.request(ctx, n, o, http.MethodGet, proxyAddress+"/plain")
+	switch {
+	case o.Outcome == model.OK && o.Result == "":
+		o.Outcome, o.Reason = model.Unknown, "repeated"
+	case o.Outcome == model.Refused: // this may be the result of a repetition
+		o.Outcome = model.Unknown
+	}
+}
+
+// linkUnlessLagging is like link, but expects no confirmation if the proxy may have stopped waiting for the followers.
+func (c *client) linkUnlessLagging(ctx context.Context, n *testcluster.Node, o *model.Op) {
+	if c.link(ctx, n, o); o.Outcome == model.OK && model.SlowLink(now()-o.Call) {
+		o.Outcome, o.Reason = model.Unknown, "slow link"
+	}
+}
+
 // exec has the application on the node's host run the operation with lsnode_exec().
 func (c *client) exec(ctx context.Context, n *testcluster.Node, o *model.Op) {
 	c.visit(ctx, n, o, applicationAddress+"/exec")
@@ -38,6 +57,10 @@ func (c *client) visit(ctx context.Context, n *testcluster.Node, o *model.Op, pa
 	if o.Kind == model.Read {
 		verb = http.MethodGet
 	}
+	c.request(ctx, n, o, verb, page)
+}
+
+func (c *client) request(ctx context.Context, n *testcluster.Node, o *model.Op, verb, page string) {
 	query := url.Values{"kind": {string(o.Kind)}, "key": {o.Key}, "value": {o.Value}, "old": {o.Old}}
 	r, err := c.send(ctx, n, verb, page+"?"+query.Encode(), nil, nil)
 	o.Bookmark, o.OnWriter = r.header.Get(bookmarkHeader), r.header.Get(onWriterHeader) != ""

@@ -17,6 +17,12 @@ func LateRetry(o *Op, lastAttempt time.Duration) bool {
 	return changedNothing && lastAttempt-o.Call > proxyRetryWindow
 }
 
+// proxyReadWait is how long the proxy lets a read wait for followers that lag (docs/reference/proxy.md).
+const proxyReadWait = 500 * time.Millisecond
+
+// SlowLink reports whether a successful GET has taken so long that its write may be unconfirmed.
+func SlowLink(took time.Duration) bool { return took >= proxyReadWait }
+
 // captureWait is how long a SQL read on the primary waits for capture (docs/reference/sql.md).
 const captureWait = time.Second
 
