@@ -150,6 +150,27 @@ func TestAwaitConfiguresOnlyWithSettings(t *testing.T) {
 	}
 }
 
+// The default of --proxy-sync differs from both of its values, so setup must store neither unasked.
+func TestSetupStoresProxySyncOnlyIfPassed(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]string{"": "", "--proxy-sync": "true", "--proxy-sync=false": "false"} {
+		parsed := new(cli)
+		parser, err := (&app{settings: &settings{}}).parser(parsed)
+		testenv.Must(t, err)
+		k, err := parser.Parse(strings.Fields("setup --port 3000 " + flags))
+		testenv.Must(t, err)
+		given, err := parsed.Setup.explicitSettings(k)
+		testenv.Must(t, err)
+		got := ""
+		if i := slices.IndexFunc(given, func(s systemd.Setting) bool { return s.Key == "proxy-sync" }); i >= 0 {
+			got = strings.Join(given[i].Values, " ")
+		}
+		if got != want {
+			t.Errorf("setup %s stores proxy-sync %q, want %q", flags, got, want)
+		}
+	}
+}
+
 // Setup compares a variable with a flag, so both must have one spelling.
 func TestVariableIsSpelledLikeItsFlag(t *testing.T) {
 	t.Parallel()

@@ -223,6 +223,15 @@ func TestRecoveryRestoresTheVoteWhereTheStoreCanVote(t *testing.T) {
 	}
 }
 
+func TestExportKeepsAnUnsetProxySyncApartFromItsValues(t *testing.T) {
+	for line, want := range map[string]string{"": "", "proxy-sync: true\n": "true", "proxy-sync: false\n": "false"} {
+		source := newMember(t, "archive: file:///a\nproxy: [\":8080=127.0.0.1:3000\"]\n"+line)
+		if got := newTestHost(t).inherit(source, Request{}).settings.value("proxy-sync"); got != want {
+			t.Errorf("a host that inherits %q has proxy-sync %q, want %q", line, got, want)
+		}
+	}
+}
+
 func TestAdoptionCreatesOneNewToken(t *testing.T) {
 	source, h := newMember(t, "timing: lan\n"), newTestHost(t)
 	adopt := Request{User: h.user, Settings: slices.Clip(set("adopt-archive", "true"))}
