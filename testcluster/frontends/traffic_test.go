@@ -134,7 +134,9 @@ func siteBlock(t *testing.T, page string) string {
 // copy of it, which could drift.
 func TestManualHasOneNginxBlock(t *testing.T) {
 	block := strings.Join(strings.Fields(snippet(t, "nginx.md", "nginx", 0)), " ")
-	for setting, want := range map[string]bool{"'' '';": true, "proxy_next_upstream_timeout 50s;": true, "proxy_buffering": false} {
+	for setting, want := range map[string]bool{
+		"'' '';": true, "proxy_read_timeout 120s;": true, "proxy_next_upstream_timeout 50s;": true, "proxy_buffering": false,
+	} {
 		if got := strings.Contains(block, setting); got != want {
 			t.Errorf("nginx.md has %q: %t, want %t", setting, got, want)
 		}
