@@ -88,7 +88,7 @@ var errBroken = errors.New("the connection to the primary broke")
 // Run serves forwarded requests until ctx is canceled.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.transport.CloseIdleConnections()
-	defer s.worker.Kill()
+	defer s.worker.Close()
 	s.Cluster.Handle(Protocol, func(conn net.Conn, _ string) { s.conns.Offer(conn) })
 	if err := s.conns.Serve(ctx, s, s.Shared.Logger); err != nil {
 		return fmt.Errorf("serve SQL for other nodes: %w", err)

@@ -55,6 +55,8 @@ type Worker struct {
 	// child is the current process, or nil if there is none. After a crash it stays set until the next Run,
 	// Drain or Kill, or an idle check, clears it. It is guarded by mu.
 	child *child
+	// closed is set by Close, and guarded by mu.
+	closed bool
 }
 
 // child is a running worker process and the connection to it.
@@ -144,6 +146,9 @@ func (w *Worker) admit(ctx context.Context, t Task, allowed func() bool) (*child
 func (w *Worker) ensureRunningLocked() (*child, error) {
 	if l := w.child; l != nil && l.conn.connected() {
 		return l, nil
+	}
+	if w.closed {
+		return nil, fmt.Errorf("%w: it is stopping", ErrUnavailable)
 	}
 	if len(w.Command) == 0 {
 		return nil, fmt.Errorf("%w: no worker command is configured", ErrUnavailable)
@@ -238,6 +243,14 @@ func (w *Worker) Drain(ctx context.Context) {
 func (w *Worker) Kill() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.killLocked()
+}
+
+// Close is like Kill, but final: every later Run returns [ErrUnavailable]. No callback runs after Close has returned.
+func (w *Worker) Close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closed = true
 	w.killLocked()
 }
 

@@ -73,6 +73,19 @@ func (b *fixture) run(statement string) (string, error) {
 	return string(a.Body), err
 }
 
+func TestLateRequestDoesNotRestartAClosedWorker(t *testing.T) {
+	b := newFixture(t)
+	_, err := b.run("SELECT 1")
+	testenv.Must(t, err)
+	b.Close()
+	if _, err := b.run("SELECT 1"); !errors.Is(err, worker.ErrUnavailable) {
+		t.Errorf("Run() after Close = %v, want %v", err, worker.ErrUnavailable)
+	}
+	if started := b.started.Load(); started != 1 {
+		t.Errorf("%d processes have started, want 1", started)
+	}
+}
+
 // TestKilledAtAnyInstant checks that killing the process mid-statement leaves no partial write, and that
 // the next request starts a new process.
 func TestKilledAtAnyInstant(t *testing.T) {
