@@ -211,6 +211,28 @@ func (a *Archives) Unarchived(r *role.Session) (names []string) {
 	return names
 }
 
+// SyncedButUnarchived returns the databases in which a sync of the given term has confirmed a commit that no destination
+// is known to have.
+func (a *Archives) SyncedButUnarchived(r *role.Session) (names []string) {
+	for _, name := range a.Unarchived(r) {
+		d := a.Databases.Known(name)
+		if d == nil {
+			continue
+		}
+		synced := d.LastSync.Load()
+		if synced == nil || synced.Epoch != r.Epoch {
+			continue
+		}
+		covers := func(s archiver.Status) bool {
+			return s.TXID >= synced.TXID || reaches(s, *synced, d.SchemaRenewal.Load())
+		}
+		if !slices.ContainsFunc(r.Archiver.Status(name), covers) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // recordedAsArchived reports whether every destination's recorded progress is at the end of the log, and nothing
 // contradicts it.
 func recordedAsArchived(destinations []archiver.Status, last walstream.Position, renewal *walstream.Header) bool {

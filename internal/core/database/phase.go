@@ -37,6 +37,7 @@ type Phase struct {
 
 	now       atomic.Int32 // a stage
 	departing atomic.Bool
+	refusing  atomic.Bool
 	unfencing atomic.Int64 // databases that may be about to become writable
 	adding    atomic.Int64 // new databases between their registration and the start of their capture
 	drained   atomic.Int64 // write locks acquired so far
@@ -107,7 +108,11 @@ func (p *Phase) stage() stage { return stage(p.now.Load()) }
 func (p *Phase) in(stages ...stage) bool { return slices.Contains(stages, p.stage()) }
 
 // Leaving reports whether the SQL service and the proxies must admit no new writes.
-func (p *Phase) Leaving() bool { return p.stage() != serving }
+func (p *Phase) Leaving() bool { return p.stage() != serving || p.refusing.Load() }
+
+// RefuseWrites makes [Phase.Leaving] true for the rest of the term. It blocks no other writer, needs no lock, and is valid
+// in every stage.
+func (p *Phase) RefuseWrites() { p.refusing.Store(true) }
 
 // HandingOver reports whether the databases are being made read-only on purpose, which is then no failure.
 func (p *Phase) HandingOver() bool { return p.in(fencing, blockedFencing, closed) }

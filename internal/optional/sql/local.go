@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -211,6 +212,14 @@ func (s *Service) Drain(ctx context.Context) {
 	for end := time.Now().Add(captureWait); s.writing.Load() > 0 && ctx.Err() == nil && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
+}
+
+// Finish is like [Service.Drain], but first waits until ctx is done for the running requests that may write. The primary
+// must already refuse new writes.
+func (s *Service) Finish(ctx context.Context) {
+	for s.writing.Load() > 0 && backoff.Sleep(ctx, time.Millisecond) {
+	}
+	s.Drain(ctx)
 }
 
 // captureWait is how long a departing primary waits for SQL requests to learn the log positions of their

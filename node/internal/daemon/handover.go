@@ -18,7 +18,8 @@ func (n *Node) handoverNeeds() handover.Node {
 	return handover.Node{
 		Config: &n.cfg, Logger: n.log, TXLog: n.shared.TXLog, Cluster: n.cluster, Role: n.roles, Databases: n.databases,
 		Strays: n.strays, Peers: n.others, Followers: n.heartbeats, App: n.app, Proxies: n.proxies,
-		Archives: n.archives, ArchiveVotes: n.vote.Available, DrainSQL: n.sql.Drain, OnHandedOver: n.recordHandover,
+		Archives: n.archives, ArchiveVotes: n.vote.Available, DrainSQL: n.sql.Drain, FinishSQL: n.sql.Finish,
+		OnHandedOver:  n.recordHandover,
 		SentToVoters:  func() int64 { return n.pulls.SentToVoters() }, // set when the node enters its cluster
 		ExtendTimeout: n.notifier.ExtendTimeout,
 	}

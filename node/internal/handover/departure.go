@@ -19,7 +19,7 @@ var errPaused = errors.New("failover is paused, so there is no primary until thi
 
 // giveUpRole tries to make another node primary, if this node is the primary. Otherwise it blocks the writers,
 // replicates and archives the remaining commits, and makes the databases read-only. A cluster's only voter just
-// archives its commits.
+// ends its requests and archives its commits.
 //
 // It returns an error if the archive or an open transaction fails it. [Coordinator.checkDelivered] reports the rest.
 func (s shutdown) giveUpRole(ctx context.Context) error {
@@ -45,7 +45,7 @@ func (s shutdown) giveUpRole(ctx context.Context) error {
 	cause := d.handOverToAny(ctx)
 	stopWatching()
 	if cause == cluster.ErrSoleVoter {
-		err := h.archiveAsSoleVoter(ctx, r)
+		err := s.archiveAsSoleVoter(ctx, r)
 		if h.Transferred(r) && !h.Cluster.SoleVoter() { // a pending switchover has passed the upload to a successor
 			return nil
 		}

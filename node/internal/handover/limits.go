@@ -5,7 +5,7 @@ import "time"
 // The time limits of a shutdown, counted from the signal. Each step may use the time that earlier ones have left.
 //
 //	until  limit                                  step
-//	 5 s   maxDrainTime                           proxied write requests end
+//	 5 s   maxDrainTime                           proxied write requests end, and a sole voter's SQL writes
 //	15 s   the next row's, less handoverReserve   the application exits
 //	20 s   shutdownBudget, less closingReserve    the last commits reach a successor, or a quorum and the archive
 //	24 s   shutdownBudget                         the databases are closed, and the hooks run
@@ -19,13 +19,14 @@ const (
 	handoverReserve = 5 * time.Second
 	maxDrainTime    = 5 * time.Second
 
+	proxyGrace     = 3 * time.Second  // the part of maxDrainTime that a closing proxy grants to its requests
 	maxExtension   = 10 * time.Minute // for a slow transfer, during which the writers are blocked
 	maxJobTime     = 10 * time.Second // for the job worker and the commands, if the deadline cannot be extended
 	maxHookTime    = 8 * time.Second  // for the user's hook commands
 	departTimeout  = 3 * time.Second  // for an ephemeral replica to leave the cluster
 	stepDownBudget = 8 * time.Second  // for finding a successor, if a quorum has all commits
 
-	earlyUploadInterval = time.Second // between the uploads while the application stops
+	earlyUploadInterval = time.Second // between the uploads while the application or the requests end
 )
 
 // The time limits of one attempt to hand over. A shutdown repeats the attempt until its own deadline.

@@ -73,14 +73,15 @@ type testNode struct {
 	listingLag atomic.Int64 // the time.Duration after which the bucket lists a new object
 
 	// A test sets these fields before it calls the coordinator.
-	stopApp  func() error
-	onSync   func() error // called after the successor has received the log
-	stepDown func(context.Context) error
-	onCall   func(method string) error
-	adopting func() []string
-	stranded error
-	orphan   string
-	removal  error
+	stopApp     func() error
+	stopProxies func()
+	onSync      func() error // called after the successor has received the log
+	stepDown    func(context.Context) error
+	onCall      func(method string) error
+	adopting    func() []string
+	stranded    error
+	orphan      string
+	removal     error
 
 	successorHas map[string]walstream.Position
 }
@@ -98,7 +99,8 @@ func cases(t *testing.T, all map[string]func(*testing.T, *testNode)) {
 func newTestNode(t *testing.T) *testNode {
 	n := &testNode{t: t, token: secure.NewToken(), successorHas: map[string]walstream.Position{},
 		onSync: func() error { return nil }, onCall: func(string) error { return nil }, adopting: func() []string { return nil },
-		stepDown: func(context.Context) error { return cluster.ErrInvalid }, stopApp: func() error { return nil }}
+		stepDown: func(context.Context) error { return cluster.ErrInvalid }, stopApp: func() error { return nil },
+		stopProxies: func() {}}
 	n.voters.Store(&[]string{"n1", "n2", "n3"})
 	n.state.Store(&state.State{ClusterID: "c", FirstEpoch: 1, Epoch: 1, Primary: state.Primary{Node: "n1", Epoch: 1},
 		History: []state.Term{{Epoch: 1, Node: "n1"}}})
@@ -127,7 +129,8 @@ func newTestNode(t *testing.T) *testNode {
 	n.h = &Coordinator{Node: Node{Config: cfg, Logger: logger, TXLog: log, Cluster: n, Role: n, Databases: n, Strays: n, Peers: n,
 		Followers: replication.NewHeartbeats(roles, nil, nil), App: supervisor, Proxies: app.NewProxies(supervisor, nil, nil),
 		Archives: func() *archiving.Archives { return archives }, ArchiveVotes: func() bool { return false },
-		DrainSQL: func(context.Context) {}, SentToVoters: func() int64 { return 0 }, OnHandedOver: func() {}}}
+		DrainSQL: func(context.Context) {}, FinishSQL: func(context.Context) {},
+		SentToVoters: func() int64 { return 0 }, OnHandedOver: func() {}}}
 	n.beginTerm(publisher)
 	t.Cleanup(func() {
 		n.endTerm()
@@ -183,7 +186,7 @@ func (n *testNode) stop() error {
 	signalled, signal := context.WithCancel(n.t.Context())
 	running, end := context.WithCancel(n.t.Context())
 	result := n.h.StopWhen(signalled, running, end,
-		Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: func() {}})
+		Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: sync.OnceFunc(n.stopProxies)})
 	signal()
 	<-running.Done()
 	n.endTerm()

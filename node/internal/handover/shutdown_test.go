@@ -214,7 +214,7 @@ func TestStopReportsWhatItLeavesBehind(t *testing.T) {
 		"the term of a sole voter ends while it waits for the scans": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
 			n.endTerm()
-			wantError(t, n.h.archiveAsSoleVoter(t.Context(), n.term), "has lost that role")
+			wantError(t, n.h.uploadLast(t.Context(), n.term), "has lost that role")
 		},
 		"a switchover interrupts a sole voter's upload, but elects no successor": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})

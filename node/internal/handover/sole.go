@@ -6,22 +6,56 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/archiving"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/sys/background"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// archiveAsSoleVoter uploads the last commits of a sole voter that stops. Its applications can commit during the scan
-// that precedes capture, after the node's start or in a new database, so it waits for that scan until ctx is done.
-func (h *Coordinator) archiveAsSoleVoter(ctx context.Context, r *role.Session) error {
+// archiveAsSoleVoter ends the requests of a sole voter that stops, and then uploads its last commits. Such a node never
+// fences, so only that order keeps it from confirming a write that the archive lacks.
+func (s shutdown) archiveAsSoleVoter(ctx context.Context, r *role.Session) error {
 	if r.Archiver == nil {
 		return nil
 	}
+	s.endRequests(ctx, r)
+	if err := s.uploadLast(ctx, r); err != nil {
+		return err
+	}
+	s.archivedTerm.Store(r)
+	return nil
+}
+
+// endRequests refuses new proxied and SQL writes, lets the running ones finish, and closes the proxies, because any
+// request can write. Uploads continue meanwhile.
+func (s shutdown) endRequests(ctx context.Context, r *role.Session) {
+	defer background.Run(s.uploadEarly)()
+	r.Phase.RefuseWrites()
+	left := s.writesTimeLeft()
+	draining, cancel := context.WithTimeout(ctx, left)
+	defer cancel()
+	var sql sync.WaitGroup
+	defer sql.Wait()
+	sql.Go(func() { s.FinishSQL(draining) })
+	s.Proxies.AwaitWrites(draining, left-proxyGrace)
+
+	// A scan or a backlog can take long, so the proxies serve reads meanwhile. uploadLast reports the failures.
+	catchingUp, cancel := context.WithTimeout(ctx, s.applicationTimeLeft())
+	defer cancel()
+	_ = s.awaitScans(catchingUp, s.unscanned())
+	s.Archives().FlushEarly(catchingUp, r)
+	s.StopProxies()
+}
+
+// uploadLast performs a sole voter's last upload. Applications can commit during the scan that precedes capture, after
+// the node's start or in a new database, so it waits for that scan until ctx is done.
+func (h *Coordinator) uploadLast(ctx context.Context, r *role.Session) error {
 	h.Databases.Discover()
 	if names := h.unscanned(); len(names) > 0 {
 		flushErr := h.Archives().Flush(ctx, r) // the scan must not use up the time of the other databases
@@ -71,6 +105,21 @@ func (h *Coordinator) checkCaptured(ctx context.Context) error {
 	}
 	return fmt.Errorf("archive the last commits before stopping: the archive may lack commits of %s "+
 		"until the node starts again without this error: %s", strings.Join(names, ", "), cause)
+}
+
+// checkConfirmed returns an error if a sync has confirmed a commit that a sole voter's last upload missed. Applications
+// that write to the file themselves can commit and sync until the node exits. Call it after the node's tasks have returned.
+func (h *Coordinator) checkConfirmed() error {
+	r := h.archivedTerm.Load()
+	if r == nil || h.Transferred(r) {
+		return nil
+	}
+	names := h.Archives().SyncedButUnarchived(r)
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("archive the last commits before stopping: a sync has confirmed commits of %s after the last upload; "+
+		"they are archived when this node starts again; to avoid this, stop the application first", strings.Join(names, ", "))
 }
 
 // archivesAlone reports whether there is an archive, and no other node can take over to upload this node's commits.

@@ -10,11 +10,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // scanningNode has one database, which reaches the given state during a wait. A later tenant is never opened.
@@ -128,6 +130,73 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 			n.wantWrite("app", accepted)
 			testenv.Must(t, n.stop())
 			n.wantArchived()
+		},
+	})
+}
+
+func TestSoleVoterEndsRequestsBeforeItsLastUpload(t *testing.T) {
+	// stopWithLateCommit commits a row after the last upload, and returns the verdict of the stop.
+	stopWithLateCommit := func(n *testNode, synced bool) error {
+		n.voters.Store(&[]string{"n1"})
+		d := n.Known("app")
+		flush := func() *walstream.Position {
+			pos, err := d.Flush(n.t.Context())
+			testenv.Must(n.t, err)
+			return &pos
+		}
+		d.LastSync.Store(flush())
+		signalled, signal := context.WithCancel(n.t.Context())
+		running, end := context.WithCancel(n.t.Context())
+		result := n.h.StopWhen(signalled, running, end, Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: func() {}})
+		signal()
+		<-running.Done()
+		n.wantWrite("app", accepted)
+		if pos := flush(); synced {
+			d.LastSync.Store(pos)
+		}
+		n.endTerm()
+		return result()
+	}
+	cases(t, map[string]func(*testing.T, *testNode){
+		"a request commits while the proxies close": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.stopProxies = func() {
+				if !n.term.Phase.Leaving() {
+					t.Error("the primary still admits writes")
+				}
+				n.wantWrite("app", accepted)
+			}
+			testenv.Must(t, n.stop())
+			n.wantArchived()
+		},
+		"uploads continue during the limited wait for an SQL write": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.h.FinishSQL = func(ctx context.Context) {
+				if deadline, _ := ctx.Deadline(); time.Until(deadline) > maxDrainTime {
+					t.Errorf("the wait may take %s, want at most %s", time.Until(deadline), maxDrainTime)
+				}
+				time.Sleep(earlyUploadInterval / 2)
+				n.wantWrite("app", accepted)
+				<-ctx.Done()
+				n.wantArchived()
+				n.wantWrite("app", accepted)
+			}
+			testenv.Must(t, n.stop())
+			n.wantArchived()
+		},
+		"the proxies serve reads during a slow upload": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			_, err := n.Known("app").Flush(t.Context())
+			testenv.Must(t, err)
+			n.bucket.Inject(store.Fault{Kind: store.KindPut, Delay: 2 * maxDrainTime, Times: 1})
+			n.stopProxies = n.wantArchived
+			testenv.Must(t, n.stop())
+		},
+		"a later commit that a sync has confirmed fails the stop": func(t *testing.T, n *testNode) {
+			wantError(t, stopWithLateCommit(n, true), "a sync has confirmed commits of app after the last upload")
+		},
+		"a later commit without a sync does not": func(t *testing.T, n *testNode) {
+			testenv.Must(t, stopWithLateCommit(n, false))
 		},
 	})
 }
