@@ -53,7 +53,7 @@ func Newest(ctx context.Context, places []Destination, name string, target Targe
 // restored for target. States are ranked by [Head.Compare]. On a tie, the destination listed first wins.
 //
 // If some destinations fail or time out, their errors are returned in the slice. If all of them do, their
-// errors are returned in err instead.
+// errors are returned in err instead. [Point.RequireCurrent] reports whether a failure may hide a newer state.
 func (s Search) Newest(ctx context.Context, places []Destination, name string,
 	target Target) (best *Point, rest []error, err error) {
 	if len(places) == 1 && s.OnWait == nil {
@@ -85,6 +85,9 @@ func (s Search) Newest(ctx context.Context, places []Destination, name string,
 	slices.SortStableFunc(found, func(a, b *Point) int { return b.head(target).Compare(a.head(target)) })
 	if len(found) > 1 {
 		found[0].spare = found[1]
+	}
+	for _, p := range found {
+		p.unreadable = firstInconclusive(rest)
 	}
 	found[0].doubtIfBehind(rest)
 	return found[0], rest, nil

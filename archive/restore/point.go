@@ -27,6 +27,8 @@ type Point struct {
 	// spare is the runner-up: the newest restore point that was found in a different archive destination. It
 	// may be nil.
 	spare *Point
+	// unreadable is the failure of another destination that may have a newer state, or nil.
+	unreadable error
 }
 
 // Point.Use calls read(p) to download the restore point p.
@@ -37,6 +39,8 @@ type Point struct {
 //
 // Use also abandons a stalled download if another destination is known to have a restore point. It may return
 // to the stalled destination later.
+//
+// A caller that must not continue with an older state calls [Point.RequireCurrent] in read.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())
@@ -55,6 +59,9 @@ func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*
 			err = fmt.Errorf("%w; it has transaction %d, but %s only has transaction %d", err, p.Position.TXID,
 				next.Store.URL(), next.Position.TXID)
 			next.doubt(fmt.Sprintf("%s: %v", p.Store.URL(), err))
+			if !conclusive(err) {
+				next.unreadable = fmt.Errorf("%s: %w", p.Store.URL(), err)
+			}
 		}
 		for _, why := range append([]error{fmt.Errorf("%s: %w", p.Store.URL(), err)}, rest...) {
 			onFallback(why)

@@ -60,14 +60,13 @@
 //     only if neither has the last commits.
 //   - restore, archive list, archive check: If you pass a URL, they use that destination. If you pass a database name,
 //     they use the destination with the newest state. They report a destination that they cannot read. Once one
-//     destination has responded, they wait 10 seconds for the other, and then continue with a warning.
+//     destination has responded, they wait 10 seconds for the other. The archive commands then continue with a warning.
+//     restore fails, unless the readable destination has exactly the requested state.
 //   - A download that stalls: Restarts from the other destination after 10 seconds. If the other destination has only
-//     an older state, lsnode waits 30 seconds instead.
-//   - restore --exact: Fails if one destination ends before --timestamp and the other is unreadable, because the
-//     unreadable one may have later commits.
-//   - rollback, joining nodes: Use the newest state and wait up to 10 seconds for a silent destination. rollback warns
-//     about a destination that is silent or fails. It also warns if the chosen destination lacks commits from before
-//     --timestamp that the transaction log has. With --exact, it fails instead of omitting those commits.
+//     an older state, lsnode waits 30 seconds instead, and then restore and rollback fail.
+//   - rollback, joining nodes: Use the newest state and wait up to 10 seconds for a silent destination. rollback then
+//     fails like restore, unless the transaction log proves that the readable destination lacks nothing. It warns if the
+//     chosen destination lacks commits from before --timestamp that the log has. With --exact, it fails instead.
 //   - Disaster recovery: Uses the newest readable state. If a destination stalls any read, listing or write for 10
 //     seconds, the recovery continues without it. The recovery warns if the skipped destination may hold newer commits.
 //     If that turns out to be so, lsnode leaves the destination unchanged and reports it as failing. Restore those

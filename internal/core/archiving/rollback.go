@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -162,31 +163,39 @@ func (a *Archives) prepare(ctx context.Context, name string, to api.Point) (*rol
 	p, failures, err := a.search(ctx, a.RestoreSources(), name, target, restore.ShortPatience)
 	back := &rollback{d: d, term: r, point: p, target: target, exact: to.Exact, failures: failures, archives: a}
 	if err == nil {
-		err = back.checkExact(p)
+		err = back.checkPoint(p)
 	}
 	if errors.Is(err, restore.ErrTooLate) {
 		err = fmt.Errorf("%w: the database is at commit %d: %w", api.ErrRefused, uint64(a.TXLog.Last(name).TXID), err)
 	}
-	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) {
+	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) ||
+		errors.Is(err, restore.ErrOutdated) {
 		err = fmt.Errorf("%w: %w", api.ErrRefused, err)
 	}
 	return back, err
 }
 
-// checkExact marks the restore point p as inexact if it may lack commits made before the requested time. With
-// --exact, it then returns an error.
+// checkPoint marks the restore point p as inexact if it may lack commits made before the requested time. With
+// --exact, it then returns an error. It always does if an unreadable destination may have those commits.
 //
 // It also rejects a point of an abandoned history, whose TXID does not say which migrations the rollback undoes.
-func (r *rollback) checkExact(p *restore.Point) error {
+func (r *rollback) checkPoint(p *restore.Point) error {
 	if p.Plan.Abandoned {
 		return fmt.Errorf("%w: the state at that time was abandoned when the cluster was reset to an earlier one; "+
 			"write it to a file with lsnode restore --timestamp, or select a commit of the current history with --txid", api.ErrRefused)
 	}
+	outdated := p.RequireCurrent()
 	if r.target.TXID == 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		if why := archiveBehind(r.d.TXLog, r.d.Name, p.Position.TXID, r.target.Time); why != "" {
 			p.Plan.Inexact = &restore.Inexact{Requested: r.target.Time, TXID: p.Position.TXID, Time: p.Time,
 				Doubt: p.Store.URL() + " ends there, but " + why}
+		} else {
+			outdated = nil // the log proves that no destination has a closer point
 		}
+	}
+	if outdated != nil {
+		return fmt.Errorf("%w; retry when both are readable, or accept that transaction with: lsnode rollback %s", outdated,
+			shellword.Arguments(r.d.Name, fmt.Sprint("--txid ", uint64(p.Position.TXID))))
 	}
 	if !r.exact {
 		return nil
@@ -226,7 +235,7 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 	var h *walstream.Header
 	var sums *restore.PageSums
 	err = r.archives.ReadPoint(ctx, r.point, func(p *restore.Point) (err error) {
-		if err := r.checkExact(p); err != nil {
+		if err := r.checkPoint(p); err != nil {
 			return fmt.Errorf("%w: %w", api.ErrRefused, err)
 		}
 		r.point = p

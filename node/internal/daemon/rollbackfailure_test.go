@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/cluster/state"
@@ -113,14 +115,20 @@ func (r *failingRollback) requireRecord() {
 	testenv.Must(r.t, r.n.cluster.Propose(r.t.Context(), state.Command{Rollback: &earlier}))
 }
 
-// want rolls the database back. It checks the error's text and the remaining rows, and returns the error.
-func (r *failingRollback) want(text, rows string) error {
-	r.t.Helper()
+// rollBack rolls the database back to a point.
+func (r *failingRollback) rollBack(to api.Point) error {
 	a := archiving.NewArchives(r.node, &r.cfg, nil)
 	defer a.Close()
 	ctx, cancel := context.WithTimeout(r.t.Context(), 20*time.Second)
 	defer cancel()
-	_, err := a.RollBack(ctx, "app", r.to, false, r.sync)
+	_, err := a.RollBack(ctx, "app", to, false, r.sync)
+	return err
+}
+
+// want rolls the database back. It checks the error's text and the remaining rows, and returns the error.
+func (r *failingRollback) want(text, rows string) error {
+	r.t.Helper()
+	err := r.rollBack(r.to)
 	if err == nil || !strings.Contains(err.Error(), text) {
 		r.t.Errorf("got error %v, want %q", err, text)
 	}
@@ -167,19 +175,52 @@ func TestRollbackThatFailsHalfwayChangesNothing(t *testing.T) {
 }
 
 // The first destination has the point, but cannot be read.
-func TestExactRollbackDoesNotFallBackToALaggingDestination(t *testing.T) {
+func TestRollbackDoesNotFallBackToALaggingDestination(t *testing.T) {
 	runFailingRollback(t, func(t *testing.T, r *failingRollback) {
 		lagging := filepath.Join(t.TempDir(), "lagging")
 		dbtest.Run(t, "cp", "-a", r.archive.dir, lagging)
 		r.cfg.ArchiveAlso = []string{"file://" + lagging}
+		end := r.n.shared.TXLog.Last("app").TXID
 		r.insert("3")
 		testenv.Must(t, r.n.archives().Flush(t.Context(), r.n.roles.Session()))
 		time.Sleep(time.Second)
-		r.to = api.Point{Time: time.Now(), Exact: true}
+		r.to = api.Point{Time: time.Now()}
 		time.Sleep(time.Second)
 		r.insert("4")
 		r.onRestore = func() error { return errInjectedRollback }
+		r.want(fmt.Sprintf("lsnode rollback app --txid %d", end), "1 2 3 4")
+
+		r.onRestore = func() error { return store.ErrNotFound } // damage allows the fallback, unless it must be exact
+		r.to.Exact = true
 		r.want("ends there", "1 2 3 4")
+
+		r.onRestore = func() error { return errInjectedRollback }
+		testenv.Must(t, r.rollBack(api.Point{TXID: end}))
+		dbtest.WantRows(t, r.path, "1 2")
+	})
+}
+
+func TestRollbackNeedsNoSecondDestinationIfTheLogShowsThatTheFirstIsCurrent(t *testing.T) {
+	runFailingRollback(t, func(t *testing.T, r *failingRollback) {
+		ending := filepath.Join(t.TempDir(), "ending")
+		dbtest.Run(t, "cp", "-a", r.archive.dir, ending)
+		r.cfg.ArchiveAlso = []string{"file://" + ending}
+		r.node.Stores = func(url string) (store.Store, error) {
+			if url == r.cfg.Archive {
+				return nil, store.ErrDenied
+			}
+			return dir.New(ending, nil)
+		}
+		time.Sleep(time.Second)
+		to := api.Point{Time: time.Now()}
+		time.Sleep(time.Second)
+		r.insert("3")
+		time.Sleep(time.Second)
+		r.to = api.Point{Time: time.Now()}
+		r.want(restore.ErrOutdated.Error(), "1 2 3")
+
+		testenv.Must(t, r.rollBack(to))
+		dbtest.WantRows(t, r.path, "1 2")
 	})
 }
 

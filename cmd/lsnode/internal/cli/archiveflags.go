@@ -61,6 +61,10 @@ type archiveFlags struct {
 	spool  string   // directory for temporary files while a restore reads commits that are not archived yet
 	silent []string // URLs of the archive destinations that timed out; later searches for a database skip them
 	latest bool     // the command restores the latest state, so a superseded Litestream replica is an error
+	// current is set if the command fails instead of using a destination that may be outdated. It then skips none.
+	current bool
+	// installed is set if the destinations and their credentials are those of the installed service.
+	installed bool
 }
 
 // The find method locates databases in an archive. The string argument is a URL, the name of a database in
@@ -108,14 +112,13 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	if err != nil {
 		return nil, err
 	}
-	search := restore.Search{
-		Timeout: restore.ShortPatience,
-		OnWait:  a.noteWaiting,
-		OnTimeout: func(url string) {
+	search := restore.Search{Timeout: restore.ShortPatience, OnWait: a.noteWaiting}
+	if !f.current {
+		search.OnTimeout = func(url string) {
 			f.silent = append(f.silent, url)
 			a.messagef("warning: archive destination %s does not respond and is skipped; it may hold newer commits. "+
 				"To wait for it, pass only that destination\n", url)
-		},
+		}
 	}
 	names := []string{named}
 	if named == "" {
@@ -242,7 +245,7 @@ func (a *app) newestLocation(search restore.Search, places []restore.Destination
 		return nil, err
 	}
 	for _, why := range rest {
-		if !errors.Is(why, restore.ErrNoResponse) { // search.OnTimeout has already reported the destinations that timed out.
+		if reported := errors.Is(why, restore.ErrNoResponse) && search.OnTimeout != nil; !reported {
 			a.messagef("reading %s from %s because another destination failed: %v\n", name, point.Store.URL(), why)
 		}
 	}

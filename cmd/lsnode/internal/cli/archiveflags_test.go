@@ -45,7 +45,11 @@ func TestArchiveWithoutURL(t *testing.T) {
 	}{
 		{"the newest", restore(append(both, "app")...), 0, "after transaction 9 "},
 		{"as the node's configuration says", restore("app", "--config", config), 0, "after transaction 9 "},
-		{"one is gone", restore("app", "--archive", "file://"+gone, "--archive", newer), 0, "reading app from " + newer + " because another destination failed: file://" + gone},
+		{"one is gone", restore("app", "--archive", "file://"+gone, "--archive", newer), 1,
+			"lsnode restore app --archive " + newer + " --txid 9 -o " + path + " --force"},
+		{"the command that uses the other", restore("app", "--archive", newer, "--txid", "9"), 0, "after transaction 9 "},
+		{"one is gone, and the other has the transaction", restore("app", "--archive", "file://"+gone, "--archive", newer, "--txid", "9"), 0,
+			"reading app from " + newer + " because another destination failed: file://" + gone},
 		{"all are gone", restore("app", "--archive", "file://"+gone), 1, gone},
 		{"several databases", restore(both...), 2, "specify one of: app, b"},
 		{"a URL comes first", restore(append(both, "file://"+older+"/app")...), 0, "after transaction 3 "},

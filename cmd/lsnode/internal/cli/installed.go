@@ -87,6 +87,7 @@ func (f *archiveFlags) defaultToInstalled(a *app, named string) {
 	if len(f.Identity) == 0 {
 		f.Identity = a.installedSetting("archive-identity")
 	}
+	f.installed = true
 	service := a.installedEnvironment()
 	for _, kind := range storeurl.Kinds {
 		replaceVariables(kind, service)

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -71,6 +73,9 @@ func (c *restoreCmd) Run(a *app) error {
 	if errors.Is(err, restore.ErrExists) && !c.Force {
 		return fmt.Errorf("%w (--force replaces it)", err)
 	}
+	if errors.Is(err, restore.ErrOutdated) {
+		return fmt.Errorf("%w; retry when both are readable, or accept that transaction with: %s", err, c.commandFor(point, target))
+	}
 	if err != nil {
 		return err
 	}
@@ -101,16 +106,44 @@ func (c *restoreCmd) Run(a *app) error {
 		pluralize(done.Objects, "object"), formatSize(done.Bytes), done.Seconds))
 }
 
+// commandFor returns a command that restores the given point although another destination is unreadable.
+func (c *restoreCmd) commandFor(point *restore.Point, target restore.Target) string {
+	var flags []string
+	add := func(flag string, value any) { flags = append(flags, flag, shellword.Quote(fmt.Sprint(value))) }
+	if !c.installed { // otherwise --archive would keep the command from using the service's credentials
+		add("--archive", point.Store.URL())
+	}
+	for _, file := range c.Identity {
+		add("--identity", file)
+	}
+	add("--txid", uint64(point.Position.TXID))
+	if target.Epoch != 0 || point.Plan.Abandoned {
+		add("--epoch", uint64(point.Plan.Manifest().Epoch))
+	}
+	if c.Incarnation != "" {
+		add("--incarnation", c.Incarnation)
+	}
+	add("-o", c.Out)
+	if c.Force {
+		flags = append(flags, "--force")
+	}
+	return "lsnode restore " + shellword.Arguments(point.Plan.Database, strings.Join(flags, " "))
+}
+
 // restoreTo restores a database, given by URL or name, from the archive to path. If one archive destination
 // fails, it tries another. It returns the database's name and the restore point that was used.
 //
 // The nearest restore point may lack some commits made before the requested time. With the exact option, that
-// is an error.
+// is an error. It always is if an unreadable destination may have those commits.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)
+	f.current = true
 	f.latest = target.TXID == 0 && target.Time.IsZero()
 	name, point, err = f.restoreWith(a, named, target, func(ctx context.Context, from *restore.Point, with restore.Options) (err error) {
+		if err := from.RequireCurrent(); err != nil {
+			return err
+		}
 		if err := from.Plan.RequireExact(); exact && err != nil {
 			return err
 		}
