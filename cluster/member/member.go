@@ -25,6 +25,9 @@ import (
 
 // Config identifies a node and configures how other nodes reach it.
 type Config struct {
+	// Resumed is true if the data directory already belongs to a cluster, and so must have a Raft log.
+	Resumed bool
+
 	DataDir string
 	Name    string
 	Listen  string
@@ -119,6 +122,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	AnswerAtLeader(m, methodPropose, m.propose)
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),
+		Member:    m.config.Resumed,
 		Mux:       m.Mux,
 		Advertise: m.address.Initial,
 		Resolve:   m.resolve,

@@ -26,7 +26,7 @@ func vote(t *testing.T, b *ballots, term uint64, candidate string) {
 
 func openBoth(t *testing.T, dir string) (*ballots, *raftboltdb.BoltStore) {
 	t.Helper()
-	store, err := openStore(dir)
+	store, err := openStore(dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func TestBadBallots(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, ballotFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		store, err := openStore(dir)
+		store, err := openStore(dir, false)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,34 +11,47 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/lsnode/lsnode/internal/sys/durable"
 )
 
 // logFile is the name of the Raft log in its directory.
 const logFile = "raft.db"
 
-// openStore opens the Raft log in dir.
-func openStore(dir string) (*raftboltdb.BoltStore, error) {
-	store, err := raftboltdb.New(raftboltdb.Options{
-		Path: filepath.Join(dir, logFile),
-		BoltOptions: &bbolt.Options{
-			// The lock on the data directory already keeps other processes away from this file. If the file is
-			// locked anyway, this timeout makes opening it fail instead of hang.
-			Timeout: 5 * time.Second,
-			// Rebuild the free list at startup instead of writing it with every commit.
-			NoFreelistSync: true,
-			FreelistType:   bbolt.FreelistMapType,
-		},
+// lockTimeout makes opening a locked log fail instead of hang. The lock on the data directory already keeps other
+// processes away from that file.
+const lockTimeout = 5 * time.Second
+
+// openStore checks and opens the Raft log in dir. It creates the log, unless the node is already a member of a cluster.
+func openStore(dir string, member bool) (store *raftboltdb.BoltStore, err error) {
+	path := filepath.Join(dir, logFile)
+	err = catchDamage(path, func() (err error) {
+		if err := checkFile(path, member); err != nil {
+			return err
+		}
+		// Rebuild the free list at startup instead of writing it with every commit.
+		options := &bbolt.Options{Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
+		if store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options}); err != nil {
+			return err
+		}
+		return checkEntries(dir, path, store)
 	})
-	if err != nil {
-		return nil, fmt.Errorf("open log: %w", err)
+	if err == nil && !member { // a new file must be durable before the node records its membership
+		err = durable.SyncDir(dir)
 	}
-	return store, nil
+	if err == nil {
+		return store, nil
+	}
+	if store != nil {
+		err = errors.Join(err, store.Close())
+	}
+	return nil, fmt.Errorf("open log: %w", err)
 }
 
 // Read loads the snapshot and all log entries of a stopped node, committed or not, into machine. It returns
 // the newest configuration.
 func Read(dir string, machine Machine, logger *slog.Logger) (members []Member, err error) {
-	store, err := openStore(dir)
+	store, err := openStore(dir, true)
 	if err != nil {
 		return nil, fmt.Errorf("read raft: %w", err)
 	}
@@ -95,7 +108,7 @@ func readSnapshot(dir string, machine Machine, configuration *raft.Configuration
 // Recover replays the log into the given state machine, and saves that machine's snapshot as the node's new
 // state. The result is durable on return. If a crash interrupts Recover, it is safe to run it again.
 func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err error) {
-	store, err := openStore(dir)
+	store, err := openStore(dir, true)
 	if err != nil {
 		return fmt.Errorf("recover raft: %w", err)
 	}

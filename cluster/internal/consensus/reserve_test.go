@@ -13,7 +13,7 @@ import (
 // As the Raft log grows, at least reserveBytes of disk space stay allocated beyond the end of its file.
 func TestLogKeepsAReserve(t *testing.T) {
 	dir := t.TempDir()
-	store, err := openStore(dir)
+	store, err := openStore(dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}

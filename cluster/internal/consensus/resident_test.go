@@ -30,7 +30,7 @@ func (c *faultCounter) GetLog(index uint64, to *raft.Log) error {
 
 func TestEvictedLogIsReadWithoutPageFaults(t *testing.T) {
 	dir := t.TempDir()
-	store, err := openStore(dir)
+	store, err := openStore(dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}
