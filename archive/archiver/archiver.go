@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/sys/vtime"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -63,6 +64,7 @@ type Database struct {
 	// logged is a running total, in bytes, of the new transactions that the archiver has been notified of.
 	logged    atomic.Int64
 	reporting chan struct{} // A semaphore that is held while archive progress is being reported to the cluster.
+	reviewing vtime.Mutex   // serializes [Archiver.reviewAbandoned]
 	tasks     [lanes]*task
 
 	// Guarded by a.mu:

@@ -36,7 +36,7 @@ func TestRetentionKeepsHistoryBeforeEpochWithoutParent(t *testing.T) {
 				}
 			}
 		}
-		ranges, _ := sweepable(sweepPolicy(), 0, folders, now)
+		ranges, _ := sweepable(sweepPolicy(), exemptions{}, folders, now)
 		var expired []walstream.Epoch
 		for _, r := range ranges {
 			expired = append(expired, r.Epoch)

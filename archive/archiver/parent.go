@@ -24,6 +24,7 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 	if err != nil {
 		return err
 	}
+	a.reviewAbandoned(d) // a new primary learns of the epochs that its predecessor has found
 	lastReport := a.cfg.Node.Report(d.name)
 	for _, epoch := range slices.Backward(epochs) {
 		if !marks.Newest().Spans(epoch) {
@@ -259,5 +260,6 @@ func (a *Archiver) reportAbandoned(d *Database, epoch walstream.Epoch, last, con
 		"archived_txid", last, "position", start)
 	if a.cfg.OnAbandoned != nil && layout.SameSeries(epoch, a.cfg.Epoch) {
 		a.cfg.OnAbandoned(d.name, epoch)
+		a.reviewAbandoned(d)
 	}
 }

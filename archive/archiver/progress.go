@@ -34,6 +34,8 @@ type Report struct {
 	// Unreadable is true if a disaster recovery could not restore the database from this archive, and nothing has been
 	// archived since. TXID is then zero, and the next upload is a snapshot.
 	Unreadable bool `json:"unreadable,omitempty"`
+	// Abandoned is the last result of [Config.Unaccepted], so that the next primary retains the same epochs.
+	Abandoned []walstream.Epoch `json:"abandoned,omitempty"`
 }
 
 // Range identifies a set of expired objects in one epoch's archive folder. The set is either the entire folder,
@@ -57,7 +59,7 @@ func (r Range) covers(o Range) bool {
 // differs so little from r that saving o is not worth a Raft write.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
-		slices.Equal(r.Deletes, o.Deletes) &&
+		slices.Equal(r.Deletes, o.Deletes) && slices.Equal(r.Abandoned, o.Abandoned) &&
 		!o.Proven.worthReporting(r.Proven) && !o.Tested.worthReporting(r.Tested)
 }
 

@@ -129,7 +129,7 @@ func TestMergedSegmentPastBranchDoesNotExpireItsInputs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if ranges, _ := sweepable(sweepPolicy(), 0, folders, time.Now().AddDate(1, 0, 0)); len(ranges) > 0 {
+	if ranges, _ := sweepable(sweepPolicy(), exemptions{}, folders, time.Now().AddDate(1, 0, 0)); len(ranges) > 0 {
 		t.Errorf("retention deletes objects that the newest state needs: %+v", ranges)
 	}
 }

@@ -171,14 +171,19 @@ func setChainLimits(folders []*epochFolder) {
 //     retention period, and no restore from a younger folder needs it.
 //   - So does a folder that cannot be read, such as one that is encrypted to a removed key, but only if a newer,
 //     readable snapshot is older than the retention period too.
-//   - Nothing expires in the epochs before hold. While such a folder exists, newer folders keep their manifests,
+//   - Nothing expires in an exempt folder. While such a folder exists, newer folders keep their manifests,
 //     through which a restore finds it.
-func sweepable(p Policy, hold walstream.Epoch, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
-	w := &sweep{policy: p, now: now, keepManifests: len(folders) > 0 && folders[0].Epoch.Epoch < hold}
+func sweepable(p Policy, exempt exemptions, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
+	retained := neededToRestore(exempt.abandoned, folders)
+	w := &sweep{policy: p, now: now, keepManifestsAfter: ^walstream.Epoch(0)}
+	isExempt := func(f *epochFolder) bool { return f.Epoch.Epoch < exempt.hold || retained[f.Epoch.Epoch] }
+	if i := slices.IndexFunc(folders, isExempt); i >= 0 {
+		w.keepManifestsAfter = folders[i].Epoch.Epoch
+	}
 	based, needed := false, map[walstream.Epoch]bool{}
 	for _, f := range slices.Backward(folders) {
 		switch {
-		case f.Epoch.Epoch < hold, f.uncertain && !based:
+		case f.Epoch.Epoch < exempt.hold, f.uncertain && !based:
 		case f.limit == 0 && (needed[f.Epoch.Epoch] || !w.old(f.newest(), p.Retention)):
 			snapshots := f.levels[layout.LevelSnapshot]
 			needed[f.Parent] = needed[f.Parent] || len(snapshots) == 0 || !w.old(snapshots[0].Written, p.Retention)
@@ -189,7 +194,13 @@ func sweepable(p Policy, hold walstream.Epoch, folders []*epochFolder, now time.
 			w.merged(f)
 		}
 	}
-	return w.ranges, w.next
+	return slices.DeleteFunc(w.ranges, func(r Range) bool { return retained[r.Epoch] }), w.next
+}
+
+// exemptions selects the folders of a database that do not expire.
+type exemptions struct {
+	hold      walstream.Epoch   // see [Config.Hold]
+	abandoned []walstream.Epoch // see [Config.Unaccepted]
 }
 
 // sweep holds the state of one search for expired objects.
@@ -199,7 +210,7 @@ type sweep struct {
 	ranges []Range
 	next   time.Time
 
-	keepManifests bool
+	keepManifestsAfter walstream.Epoch
 }
 
 // sweep.old reports whether an object written at time t has reached the age limit. For a younger object, it
@@ -290,7 +301,7 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 
 // folder marks all of f as expired.
 func (w *sweep) folder(f *epochFolder) {
-	if !w.keepManifests {
+	if f.Epoch.Epoch <= w.keepManifestsAfter {
 		w.ranges = append(w.ranges, Range{Epoch: f.Epoch.Epoch, Folder: true, At: w.now})
 		return
 	}

@@ -141,7 +141,7 @@ func TestSweepWithCorruptManifest(t *testing.T) {
 	if corrupt != layout.EpochFolder("app", 2, false).Manifest() {
 		t.Errorf("corrupt manifest: %q", corrupt)
 	}
-	ranges, _ := sweepable(sweepPolicy(), 0, folders, time.Now().AddDate(1, 0, 0))
+	ranges, _ := sweepable(sweepPolicy(), exemptions{}, folders, time.Now().AddDate(1, 0, 0))
 	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r Range) bool { return r.Epoch != 3 }) {
 		t.Errorf("expired: %+v, want only objects of epoch 3", ranges)
 	}

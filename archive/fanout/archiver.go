@@ -68,6 +68,16 @@ func (a *Archiver) Forget(name string) {
 	}
 }
 
+// ReviewAbandoned calls [archiver.Archiver.ReviewAbandoned] for all destinations. It does nothing if a is nil.
+func (a *Archiver) ReviewAbandoned(name string) {
+	if a == nil {
+		return
+	}
+	for _, p := range a.destinations {
+		p.ReviewAbandoned(name)
+	}
+}
+
 // Status returns the status of a database at each destination, in configuration order.
 func (a *Archiver) Status(name string) (all []archiver.Status) {
 	for _, p := range a.destinations {

@@ -27,7 +27,8 @@ func (s *Server) accept(w http.ResponseWriter, r *http.Request) {
 
 // Accept withdraws the node's warning that a database may have lost commits, after its file was replaced or the host was
 // reset to a disk image. It also silences the node's finding that a database is malformed. An empty name selects all
-// databases, and also clears a failure of the promote hook. It changes no data.
+// databases, and also clears a failure of the promote hook. It changes no database, but lets the archived commits that a
+// disk image has abandoned expire.
 func (c *Client) Accept(ctx context.Context, db string, timeout time.Duration) (Accepted, error) {
 	return postAs[Accepted](ctx, c, "/v1/accept", url.Values{"database": {db}, "timeout": {timeout.String()}})
 }

@@ -32,6 +32,7 @@ const (
 	CodeNeedsOperator   Code = "needs-operator"   // the database stays refused until an operator acts
 	CodeCommitsLost     Code = "commits-lost"     // the file has gone back to an earlier state, or lost part of its WAL
 	CodeRenamedAside    Code = "renamed-aside"    // a file in the replica's way could not be quarantined
+	CodeAbandoned       Code = "abandoned"        // the archive retains commits that the database lacks
 )
 
 // ClusterStatus is like [Client.Status], but Problems also covers the other nodes, which have the given time to respond.

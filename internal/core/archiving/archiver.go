@@ -66,6 +66,7 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 				d.Warning.NoteAbandoned(epoch)
 			}
 		},
+		Unaccepted: node.Unaccepted,
 	})
 }
 
@@ -132,6 +133,19 @@ func (a *archiverNode) SchemaRenewal(db string) walstream.Header {
 		}
 	}
 	return walstream.Header{}
+}
+
+// Unaccepted implements [archiver.Config].Unaccepted. This node reports the epochs that an earlier primary has recorded as
+// its own problem, so that the operator accepts them on the node that retains them.
+func (a *archiverNode) Unaccepted(db string, recorded []walstream.Epoch) []walstream.Epoch {
+	d := a.archives.Databases.Known(db)
+	if d == nil {
+		return recorded
+	}
+	for _, epoch := range recorded {
+		d.Warning.NoteAbandoned(epoch)
+	}
+	return d.Warning.Unaccepted()
 }
 
 // Majority waits until the current end of a database's log is durable on a quorum, and returns that

@@ -26,13 +26,16 @@ func (n *Node) accept(name string) (api.Accepted, error) {
 		if name != "" && name != d.Name {
 			continue
 		}
-		warned, err := d.Warning.Clear()
+		warned, err := d.Warning.Accept()
 		if err != nil {
 			return result, fmt.Errorf("withdraw the warning about %s: %w", d.Name, err)
 		}
 		if warned {
 			n.log.Info("an operator has accepted the database's content", "database", d.Name)
 			result.Databases = append(result.Databases, d.Name)
+			if term := n.roles.Session(); term != nil {
+				term.Archiver.ReviewAbandoned(d.Name)
+			}
 		}
 		malformed, err := d.Structure.Accept()
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
@@ -75,6 +76,60 @@ func TestLostCommitsAreAProblemUntilAccepted(t *testing.T) {
 			boot(false)
 		})
 	}
+}
+
+// A server starts from an older disk. The hold on the abandoned commits outlasts the retention, and also a change of primary.
+func TestAbandonedCommitsExpireOnlyAfterAccept(t *testing.T) {
+	testenv.Extended(t, "simulates several retention periods")
+	virtualtest.Run(t, func(t *testing.T) {
+		k := newTestArchive(t)
+		configure := func(name string) Config {
+			cfg := k.config()
+			cfg.Name = name
+			cfg.ArchivePolicy.Retention, cfg.ArchivePolicy.Grace, cfg.ArchivePolicy.Snapshot = 20*time.Second, 5*time.Second, 10*time.Second
+			return cfg
+		}
+		cfg := configure("n1")
+		home, image := filepath.Dir(cfg.DataDir), filepath.Join(t.TempDir(), "image")
+		dbtest.CreateTable(t, cfg.Databases[0].Path)
+		k.runOnce(cfg, 1)
+		dbtest.Run(t, "cp", "-a", home, image)
+		k.runOnce(cfg, 2)
+		epochs, err := restore.NewSource(k.store, "app").Epochs(t.Context())
+		testenv.Must(t, err)
+		abandoned := restore.Target{Epoch: slices.Max(epochs)}
+		testenv.Must(t, os.RemoveAll(home))
+		testenv.Must(t, os.Rename(image, home))
+
+		outlastRetention := func(n *testNode, cfg Config) {
+			t.Helper()
+			for row := range 4 {
+				k.archiveRow(n, cfg, 10+row)
+				time.Sleep(cfg.ArchivePolicy.Retention)
+			}
+			n.wantToAccept(true)
+			path, err := k.restored(abandoned)
+			testenv.Must(t, err)
+			dbtest.WantRows(t, path, "1 2")
+		}
+		first := start(t, cfg)
+		outlastRetention(first, cfg)
+
+		cfg = configure("n2")
+		cfg.Peers = []string{first.peer()}
+		second := start(t, cfg)
+		second.waitFor("a replica", func() bool { return second.state("app") == api.StateStreaming })
+		testenv.Must(t, first.node.Load().Switchover(t.Context(), "n2"))
+		outlastRetention(second, cfg)
+
+		_, err = second.node.Load().accept("")
+		testenv.Must(t, err)
+		second.waitFor("the expiry of the accepted epoch", func() bool {
+			time.Sleep(time.Second)
+			_, err := k.restored(abandoned)
+			return err != nil
+		})
+	})
 }
 
 // wantToAccept checks whether the node reports a problem that lsnode accept ends.

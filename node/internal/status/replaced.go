@@ -12,7 +12,12 @@ func (f *findings) replaced(st api.Status) {
 		"run lsnode accept there; going back also undoes all later commits; this problem ends a day after the change"
 	f.databases(st.Databases, health.KindDatabase, false, remedy, func(db api.Database) string {
 		spread := st.Archive.State != api.ArchiveOff || db.WarningCode == api.CodeCommitsLost && len(st.Nodes) > 1
-		return when(db.Warning != "" && !renamedAside(db) && spread, "may have lost commits: %s", db.Warning)
+		return when(db.Warning != "" && !renamedAside(db) && !abandoned(db) && spread, "may have lost commits: %s", db.Warning)
+	})
+	const abandonedRemedy = "if a volume is missing, stop the application and lsnode, and mount it; to keep the current content, " +
+		"run PRAGMA integrity_check on the file, and if it prints ok, run lsnode accept there, which lets those commits expire"
+	f.databases(st.Databases, health.KindDatabase, false, abandonedRemedy, func(db api.Database) string {
+		return when(abandoned(db) && st.Archive.State != api.ArchiveOff, "may have lost commits: %s", db.Warning)
 	})
 }
 
@@ -25,3 +30,5 @@ func (f *findings) renamed(st api.Status) {
 }
 
 func renamedAside(db api.Database) bool { return db.WarningCode == api.CodeRenamedAside }
+
+func abandoned(db api.Database) bool { return db.WarningCode == api.CodeAbandoned }

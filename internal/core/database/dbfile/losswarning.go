@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// replacedFor is how long the status warns that a replaced file or a disk image may lack commits.
+// replacedFor is how long the status warns that a replaced file may lack commits.
 const replacedFor = 24 * time.Hour
 
 // replacedNote is that warning. It is stored, because a restart does not bring the commits back.
@@ -27,21 +27,22 @@ type replacedNote struct {
 	Until   time.Time `json:"until"`
 	// First is the last transaction before the first of the replacements that the warning covers.
 	First walstream.TXID `json:"first"`
-	// Abandoned is the last archived epoch that was reported as abandoned. It outlasts the warning, because a later term
-	// or another destination may report that epoch again.
+	// Abandoned is the last epoch that an earlier version has reported as abandoned; see [LossWarning.upgradeLocked].
 	Abandoned walstream.Epoch `json:"abandoned,omitempty"`
 }
 
 const replacedNoteVersion = 1
 
-// LossWarning shows a replacedNote in a database's status, and stores it. It is safe for concurrent use.
+// LossWarning shows a replacedNote and an abandonedNote in a database's status, and stores them. It is safe for
+// concurrent use.
 type LossWarning struct {
 	node     *Shared
 	name     string
 	at       *Location
 	progress *Progress
 
-	mu vtime.Mutex // guards the stored note
+	mu        vtime.Mutex    // guards the stored notes and abandoned
+	abandoned *abandonedNote // nil until it is first needed
 }
 
 func (w *LossWarning) path() string { return filepath.Join(w.at.Dir, "replaced.json") }
@@ -72,7 +73,7 @@ func (w *LossWarning) noteReplaced(code api.Code, what string, last walstream.TX
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	earlier := w.read()
-	n := replacedNote{Code: code, First: last, Abandoned: earlier.Abandoned,
+	n := replacedNote{Code: code, First: last,
 		Text: fmt.Sprintf("%s, and its content is now the database; if there is an archive, "+
 			"\"lsnode rollback %s\" restores the state before that", what, shellword.Arguments(w.name, fmt.Sprint("--txid ", uint64(last))))}
 	if time.Now().Before(earlier.Until) && earlier.First != 0 && earlier.First != last {
@@ -82,17 +83,6 @@ func (w *LossWarning) noteReplaced(code api.Code, what string, last walstream.TX
 	n.Text += "; a rollback discards the rows that only the present file has, and all later commits"
 	if w.warnLocked(n) {
 		w.logError(durable.Remove(w.unreported().path(last)))
-	}
-}
-
-// NoteAbandoned warns that an archived epoch has commits that the database lacks.
-func (w *LossWarning) NoteAbandoned(epoch walstream.Epoch) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if epoch > w.read().Abandoned {
-		w.warnLocked(replacedNote{Abandoned: epoch, Text: fmt.Sprintf("the archive has commits that the database lacks, as after "+
-			"a reset to a disk image; \"lsnode restore %s\" returns them",
-			shellword.Arguments(w.name, fmt.Sprintf("--epoch %d -o FILE", uint64(epoch))))})
 	}
 }
 
@@ -107,6 +97,7 @@ func (w *LossWarning) noteRenamed() {
 
 // warnLocked shows and stores a warning. The caller holds w.mu.
 func (w *LossWarning) warnLocked(n replacedNote) (stored bool) {
+	w.abandonedLocked() // before n overwrites an earlier version's note
 	n.Version, n.Until = replacedNoteVersion, time.Now().Add(replacedFor)
 	w.progress.SetWarning(n.Code, n.Text, n.Until)
 	w.node.Logger.Warn("commits may have been dropped", "database", w.name, "path", w.at.Path, "reason", n.Text)
@@ -119,6 +110,7 @@ func (w *LossWarning) warnLocked(n replacedNote) (stored bool) {
 func (w *LossWarning) load() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.abandonedLocked()
 	if n := w.read(); n.Text != "" {
 		w.progress.SetWarning(cmp.Or(n.Code, phrases.WarningCode(n.Text)), n.Text, n.Until)
 	}
@@ -130,17 +122,30 @@ func (w *LossWarning) read() (n replacedNote) {
 	return n
 }
 
-// Clear withdraws the warning, and reports whether there was one.
-func (w *LossWarning) Clear() (warned bool, err error) {
+// Accept withdraws both warnings, and reports whether there was one.
+func (w *LossWarning) Accept() (warned bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	n, now := w.read(), time.Now()
-	warned = now.Before(n.Until) || w.progress.Status(w.name, w.at.Path, now).Warning != "" // a full disk stores no warning
+	warned = len(w.abandonedLocked().Unaccepted) > 0
+	now := time.Now()
+	warned = warned || now.Before(w.read().Until) || w.progress.Status(w.name, w.at.Path, now).Warning != "" // a full disk stores no warning
+	return warned, errors.Join(w.clearReplacedLocked(), w.acceptAbandonedLocked())
+}
+
+// clearReplaced withdraws the warning about a replaced file. A rollback does that, but returns no abandoned commit.
+func (w *LossWarning) clearReplaced() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.abandonedLocked()
+	return w.clearReplacedLocked()
+}
+
+func (w *LossWarning) clearReplacedLocked() (err error) {
 	w.progress.SetWarning("", "", time.Time{})
-	if n.Text != "" {
-		err = durable.WriteJSON(w.path(), replacedNote{Version: replacedNoteVersion, Abandoned: n.Abandoned}, 0o600)
+	if w.read().Text != "" {
+		err = durable.WriteJSON(w.path(), replacedNote{Version: replacedNoteVersion}, 0o600)
 	}
-	return warned, errors.Join(err, w.unreported().removeAll())
+	return errors.Join(err, w.unreported().removeAll())
 }
 
 func (w *LossWarning) logError(err error) {

@@ -33,6 +33,7 @@ type Progress struct {
 	warning       string // Warning shown in the status.
 	warningCode   api.Code
 	warnUntil     time.Time          // when the warning ends
+	abandoned     string             // the warning about abandoned commits, which does not end by itself
 	checkpointErr string             // error of the last checkpoint, if it failed
 	fsyncErr      string             // error of the primary's last fsync, if it failed
 	visible       walstream.Position // position that local readers see
@@ -301,6 +302,13 @@ func (p *Progress) SetWarning(code api.Code, text string, until time.Time) {
 	p.warningCode = code
 }
 
+// setAbandoned sets the warning about abandoned commits, or clears it if text is empty.
+func (p *Progress) setAbandoned(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.abandoned = text
+}
+
 // SetCopied records the progress of a download, repair or restore of the replica.
 func (p *Progress) SetCopied(copied api.Progress) {
 	p.Transferred(copied.Unit, copied.Done)
@@ -338,6 +346,11 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	}
 	if now.Before(p.warnUntil) {
 		d.Warning, d.WarningCode = p.warning, p.warningCode
+	}
+	if p.abandoned != "" && d.Warning != "" { // the operator accepts both together, and so must see both
+		d.Warning += "; also, " + p.abandoned
+	} else if p.abandoned != "" {
+		d.Warning, d.WarningCode = p.abandoned, api.CodeAbandoned
 	}
 	if copied := p.copied; copied.Total > 0 && (p.state == api.StateSeeding || p.state == api.StateRepairing) {
 		d.Progress = &copied

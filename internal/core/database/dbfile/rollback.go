@@ -64,8 +64,7 @@ func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walst
 	}
 	if _, err = w.Commit(to.Sums.PageCount(), true); err == nil {
 		d.Progress.SetDamaged(0)
-		_, noteErr := d.Warning.Clear()
-		d.Warning.logError(noteErr)
+		d.Warning.logError(d.Warning.clearReplaced())
 	}
 	return written, err
 }
