@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/internal/sys/termtext"
 )
 
 // messagef prints a message to standard error. It replaces control characters other than newlines, so that
@@ -14,7 +15,7 @@ func (a *app) messagef(format string, values ...any) {
 	fmt.Fprint(a.err, printableLines(fmt.Sprintf(format, values...)))
 }
 
-// printableLines replaces non-printable characters in text, but preserves newlines.
+// printableLines replaces control characters in text, but preserves newlines.
 func printableLines(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
@@ -26,19 +27,8 @@ func printableLines(text string) string {
 // printableError is like printable for an error's text, in which newlines separate joined errors.
 func printableError(text string) string { return printable(strings.ReplaceAll(text, "\n", "; ")) }
 
-// printable replaces tabs with spaces, and other non-printable characters, including newlines, with
-// question marks.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case unicode.IsPrint(r), r == '\u00a0':
-			return r
-		case r == '\t':
-			return ' '
-		}
-		return '?'
-	}, s)
-}
+// printable replaces tabs with spaces, and other control characters, including newlines, with question marks.
+func printable(s string) string { return termtext.Line(s) }
 
 // localOnly lists commands that may take file names that are not valid UTF-8. These commands never send a file
 // name to a node, whose API requires UTF-8.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/internal/sys/termtext"
 )
 
 // maxCell is the number of characters at which the table format truncates a value.
@@ -53,30 +55,16 @@ func formatReal(f float64) string {
 
 // printable replaces tabs with spaces, and other characters that could control a terminal with question
 // marks.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '\t' {
-			return ' '
-		}
-		return printableRune(r)
-	}, text)
-}
+func printable(text string) string { return termtext.Line(text) }
 
 // printableLines is like printable but preserves newlines and tabs.
 func printableLines(text string) string {
 	return strings.Map(func(r rune) rune {
-		if r == '\n' || r == '\t' {
-			return r
+		if r != '\n' && r != '\t' && termtext.IsControl(r) {
+			return '?'
 		}
-		return printableRune(r)
-	}, strings.ReplaceAll(text, "\r\n", "\n"))
-}
-
-func printableRune(r rune) rune {
-	if unicode.IsPrint(r) || r == '\u00a0' {
 		return r
-	}
-	return '?'
+	}, strings.ReplaceAll(text, "\r\n", "\n"))
 }
 
 // truncate cuts text after limit characters and appends an ellipsis. Text within the limit is returned
