@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/replay"
+	"github.com/lsnode/lsnode/cmd/lsnode/internal/shell"
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/undo"
 	"github.com/lsnode/lsnode/internal/sys/shellword"
 )
@@ -65,10 +66,16 @@ func applyAdvice(result *undo.Result, name string, litestream bool) string {
 		return "This command has changed nothing, and there is no SQL to apply.\n"
 	}
 	command := "lsnode sql " + shellword.Arguments(name, fmt.Sprintf("--time %.0fm", result.Time.Minutes()))
-	if litestream {
+	where := ""
+	tooLong := !litestream && result.Longest > shell.MaxStatement
+	if tooLong {
+		where = " on the primary, because a row is too large for lsnode sql,"
+	}
+	if litestream || tooLong {
 		command = "sqlite3 -bail -cmd '.timeout 10000' DATABASE-FILE"
 	}
-	return "This command has changed nothing. Save its output as undo.sql, review it, and apply it with:\n  " + command + " < undo.sql\n"
+	return "This command has changed nothing. Save its output as undo.sql, review it, and apply it" + where + " with:\n  " +
+		command + " < undo.sql\n"
 }
 
 func (c *undoCmd) options() (o undo.Options, err error) {

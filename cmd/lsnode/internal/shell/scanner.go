@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
-// maxStatement is the size limit of one statement. It equals the node's limit for a request, and stops an
+// MaxStatement is the size limit of one statement. It equals the node's limit for a request, and stops an
 // unclosed quote from pulling the whole script into memory.
-const maxStatement = 16 << 20
+const MaxStatement = 16 << 20
 
 // kind says how the shell batches a statement.
 type kind int
@@ -140,14 +140,14 @@ func (s *scanner) next(scan func(string) sqltext.Token) sqltext.Token {
 		return len(t.Text) == len(s.unread) && (t.Open || t.Type != sqltext.Symbol ||
 			t.Text != ";" && !strings.HasSuffix(t.Text, "\n"))
 	}
-	for cutShort() && s.inErr == nil && len(s.text)+len(t.Text) <= maxStatement {
+	for cutShort() && s.inErr == nil && len(s.text)+len(t.Text) <= MaxStatement {
 		s.fill()
 		t = scan(s.unread)
 	}
 	switch {
-	case len(s.text)+len(t.Text) > maxStatement:
+	case len(s.text)+len(t.Text) > MaxStatement:
 		s.err = fmt.Errorf("the statement is longer than %d MiB; check for an unclosed quote, split it, "+
-			"or run the script with sqlite3 on the primary", maxStatement>>20)
+			"or run the script with sqlite3 on the primary", MaxStatement>>20)
 	case t.Text == "", cutShort() && !errors.Is(s.inErr, io.EOF):
 		s.err = s.inErr
 	}

@@ -53,6 +53,7 @@ func (j *job) rehearse() {
 			j.result.Warnings = append(j.result.Warnings, r.skipped...)
 			j.result.Notes = append(j.result.Notes, r.notes...)
 			j.result.Time = timeLimit(time.Since(began), out.Size())
+			j.result.Longest = out.Longest()
 			return
 		}
 		j.db.exec("BEGIN")

@@ -22,6 +22,7 @@ type Result struct {
 	Choices      []Choice
 	Empty        bool          // there is no statement
 	Time         time.Duration // a sufficient time limit for the transaction
+	Longest      int           // the size in bytes of the longest statement
 	Suspended    []string      // triggers that do not run
 	Active       []string      // triggers that run, because they maintain a virtual table
 	Notes        []string

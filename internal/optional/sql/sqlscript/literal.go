@@ -4,10 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
-
-	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
 // Literal returns an SQL expression with the same storage class and content as value. The result contains
@@ -26,38 +22,6 @@ func Literal(value any) string {
 		return text(v)
 	}
 	return fmt.Sprintf("NULL /* a value of unknown type %T */", value)
-}
-
-// text returns an SQL expression for s. Unprintable characters become char(N), which means the same in
-// every database encoding.
-func text(s string) string {
-	if !utf8.ValidString(s) {
-		return fmt.Sprintf("CAST(X'%X' AS TEXT)", s)
-	}
-	var parts []string
-	var plain strings.Builder
-	flush := func() {
-		if plain.Len() > 0 {
-			parts = append(parts, sqltext.QuoteString(plain.String()))
-			plain.Reset()
-		}
-	}
-	for _, r := range s {
-		if unicode.IsPrint(r) {
-			plain.WriteRune(r)
-			continue
-		}
-		flush()
-		parts = append(parts, fmt.Sprintf("char(%d)", r))
-	}
-	flush()
-	switch len(parts) {
-	case 0:
-		return "''"
-	case 1:
-		return parts[0]
-	}
-	return "(" + Join(parts, " || ") + ")"
 }
 
 // Join joins expressions with an operator. It splits long lists into parenthesized halves, because

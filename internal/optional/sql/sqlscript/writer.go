@@ -5,16 +5,17 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
+	"github.com/lsnode/lsnode/internal/sys/termtext"
 )
 
 // Writer is a buffered writer for SQL. Write errors are sticky and are returned by [Writer.Flush].
 type Writer struct {
-	w    *bufio.Writer
-	size int64
+	w       *bufio.Writer
+	size    int64
+	longest int
 }
 
 // NewWriter returns a Writer that writes to w.
@@ -28,7 +29,11 @@ func (w *Writer) Comment(format string, args ...any) {
 }
 
 // Statement terminates and writes an SQL statement, which must be [SafeToPrint].
-func (w *Writer) Statement(sql string) { w.writeLine(sqltext.Terminate(sql)) }
+func (w *Writer) Statement(sql string) {
+	sql = sqltext.Terminate(sql)
+	w.longest = max(w.longest, len(sql))
+	w.writeLine(sql)
+}
 
 func (w *Writer) writeLine(line string) {
 	n, _ := w.w.WriteString(line + "\n") // Flush returns the error.
@@ -37,6 +42,9 @@ func (w *Writer) writeLine(line string) {
 
 // Size returns the number of bytes written, including those still in the buffer.
 func (w *Writer) Size() int64 { return w.size }
+
+// Longest returns the size in bytes of the longest statement.
+func (w *Writer) Longest() int { return w.longest }
 
 // Flush writes any buffered data and returns the first write error.
 func (w *Writer) Flush() error {
@@ -53,10 +61,7 @@ func SafeToPrint(sql string) bool {
 	return utf8.ValidString(sql) && !strings.ContainsFunc(strings.ReplaceAll(sql, "\r\n", "\n"), movesCursor)
 }
 
-func movesCursor(r rune) bool {
-	return unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' ||
-		r == '\u2029'
-}
+func movesCursor(r rune) bool { return r != '\n' && r != '\t' && termtext.IsControl(r) }
 
 // printable strips the line ending and replaces terminal control characters, except tabs, with spaces.
 func printable(line string) string {
