@@ -150,8 +150,7 @@ var examples = map[string][]example{
 	},
 	"quarantine show": {
 		{"lsnode quarantine show 20260506", "print SQL for the entry with this ID prefix"},
-		{"lsnode quarantine show 20260506 --with /srv/app.db --limit 1000",
-			"compare with a specific file"},
+		{"lsnode quarantine show 20260506 --with /srv/app.db", "compare with a specific file"},
 	},
 	"quarantine export": {
 		{"lsnode quarantine export 20260506 -o /tmp/app.db", "export the database including the lost commits"},

@@ -3,12 +3,15 @@
 package cli
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/sqldiff"
@@ -137,65 +140,82 @@ type quarantineShowCmd struct {
 	jsonFlag
 	ID    string `arg:"" name:"id" help:"Entry ID, or a prefix of it."`
 	With  string `help:"Compare with this file. Default: this node's database." placeholder:"PATH"`
-	Limit int    `help:"Maximum number of rows to show per table. Omitted rows are counted." default:"100" placeholder:"N"`
+	Limit *int   `help:"Show at most this many rows per table, and count the rest. Default: all rows." placeholder:"N"`
 }
 
 // Run implements "lsnode quarantine show". It compares the quarantined copy of a database with the current
 // database, and changes neither. It reads the current database only through SQLite.
-func (c *quarantineShowCmd) Run(a *app) (err error) {
-	if c.Limit < 1 {
-		return usagef("--limit %d: must be at least 1", c.Limit)
+func (c *quarantineShowCmd) Run(a *app) error {
+	if c.Limit != nil && *c.Limit < 1 {
+		return usagef("--limit %d: must be at least 1", *c.Limit)
 	}
 	q, entry, err := c.find(c.ID)
 	if err != nil {
 		return err
 	}
-	with := cmp.Or(c.With, entry.Path)
-	if with == "" {
+	if c.With = cmp.Or(c.With, entry.Path); c.With == "" {
 		return usagef("the entry does not record the database's path; pass --with PATH")
 	}
-	var text strings.Builder
-	out := sqlscript.NewWriter(a.out)
-	if c.JSON {
-		out = sqlscript.NewWriter(&text)
+	if !c.JSON {
+		differ, err := c.writeScript(a, q, entry, a.out)
+		return cmp.Or(err, differ.incomplete)
 	}
-	defer func() { err = errors.Join(err, out.Flush()) }()
+	// The script waits in a file, so that a failed comparison prints no JSON.
+	script, err := os.CreateTemp(sqldiff.TempDir(), "lsnode-script-*")
+	if err != nil {
+		return fmt.Errorf("create temporary file: %w", err)
+	}
+	defer script.Close()
+	if err := os.Remove(script.Name()); err != nil {
+		return err
+	}
+	differ, err := c.writeScript(a, q, entry, io.NewOffsetWriter(script, 0))
+	if err != nil {
+		return err
+	}
+	return errors.Join(differ.print(a.out, script), differ.incomplete)
+}
+
+// writeScript writes the entry's SQL to w, and returns its summary.
+func (c *quarantineShowCmd) writeScript(a *app, q quarantine.Dir, entry quarantine.Entry, w io.Writer) (differ quarantineDiff, err error) {
+	differ = quarantineDiff{ID: entry.ID, Database: entry.Database, With: c.With, Tables: []tableDiff{}}
+	out := sqlscript.NewWriter(w)
+	defer func() { err = cmp.Or(err, out.Flush()) }()
 	out.Comment("quarantine %s: database %s of node %s, epoch %d, after transaction %s to %s: %s commits, made %s",
 		entry.ID, entry.Database, entry.Node, entry.Epoch, txidOf(entry.From), txidOf(entry.To), describeCommits(entry),
 		describeTimeRange(entry))
 	out.Comment("compared with the current state of %s. To reapply these changes, run on the primary: sqlite3 -bail PATH <FILE",
-		with)
-	known := false
-	report, err := sqldiff.Compare(a.ctx, q.Copy(entry), with, out,
-		sqldiff.Options{Limit: c.Limit, Branch: func(now, path string) (bool, error) {
-			var err error
-			if known, err = q.BranchPoint(a.ctx, entry, now, path); err != nil {
-				out.Comment("%v", err)
-			}
-			if !known {
-				out.Comment("The state before these commits is unknown, so changes cannot be attributed. " +
-					"The statements only add rows, some of which may have been deleted deliberately since.")
-			}
-			return known, a.ctx.Err()
-		}})
+		c.With)
+	o := sqldiff.Options{Branch: func(now, path string) (bool, error) {
+		var err error
+		if differ.Branch, err = q.BranchPoint(a.ctx, entry, now, path); err != nil {
+			out.Comment("%v", err)
+		}
+		if !differ.Branch {
+			out.Comment("The state before these commits is unknown, so changes cannot be attributed. " +
+				"The statements only add rows, some of which may have been deleted deliberately since.")
+		}
+		return differ.Branch, a.ctx.Err()
+	}}
+	if c.Limit != nil {
+		o.Limit = *c.Limit
+	}
+	report, err := sqldiff.Compare(a.ctx, q.Copy(entry), c.With, out, o)
 	if err != nil {
-		return fmt.Errorf("compare %s with %s: %w", entry.ID, with, err)
+		return differ, fmt.Errorf("compare %s with %s: %w", entry.ID, c.With, err)
 	}
 	if report.Equal() {
 		out.Comment("no differences")
 	}
-	differ := quarantineDiff{ID: entry.ID, Database: entry.Database, With: with, Branch: known, Schema: report.Schema,
-		Tables: []tableDiff{}}
+	differ.Schema = report.Schema
 	for _, t := range report.Tables {
-		err = errors.Join(err, t.Err)
+		differ.incomplete = errors.Join(differ.incomplete, t.Err)
 		differ.Tables = append(differ.Tables, tableDiff{t.Name, t.Kept, t.Now, t.Changed, t.LeftOut, t.Conflicts})
+		if t.LeftOut > 0 { // The limit can also come from LSNODE_LIMIT or a configuration file.
+			a.messagef("warning: --limit %d omits %s of table %s\n", o.Limit, pluralize(int(t.LeftOut), "row"), printable(t.Name))
+		}
 	}
-	if !c.JSON {
-		return err
-	}
-	err = errors.Join(err, out.Flush())
-	differ.SQL = text.String()
-	return errors.Join(a.printJSON(differ), err)
+	return differ, nil
 }
 
 // quarantineDiff is the output of "quarantine show --json".
@@ -209,7 +229,34 @@ type quarantineDiff struct {
 	Branch bool        `json:"branch"`
 	Schema int         `json:"schema"` // number of schema definitions that differ
 	Tables []tableDiff `json:"tables"` // the tables whose rows differ or could not be compared
-	SQL    string      `json:"sql"`    // statements that reapply the quarantined changes
+	SQL    string      `json:"sql"`    // statements that reapply the quarantined changes; must be the last field
+
+	incomplete error // why some tables could not be compared
+}
+
+// print writes d as JSON, with the text of script as its SQL. It holds only one line of the script in memory.
+func (d quarantineDiff) print(w io.Writer, script io.Reader) error {
+	const end = "\"\n}" // follows the text of the last field
+	head, err := json.MarshalIndent(d, "", "  ")
+	if err != nil {
+		return err
+	}
+	out := bufio.NewWriter(w) // Flush returns the errors of the writes.
+	out.Write(bytes.TrimSuffix(head, []byte(end)))
+	for in := bufio.NewReader(script); err == nil; {
+		var line string
+		line, err = in.ReadString('\n')
+		quoted, _ := json.Marshal(line) // A string always has an encoding.
+		out.Write(quoted[1 : len(quoted)-1])
+	}
+	if !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read the script from its temporary file: %w", err)
+	}
+	out.WriteString(end + "\n")
+	if err := out.Flush(); err != nil {
+		return fmt.Errorf("write result: %w", err)
+	}
+	return nil
 }
 
 // tableDiff counts the rows of one table that differ between two files: the current database, and a quarantined

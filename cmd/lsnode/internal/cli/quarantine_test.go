@@ -139,6 +139,29 @@ func TestQuarantineShowWith(t *testing.T) {
 	}
 }
 
+func TestQuarantineShowPrintsEveryRow(t *testing.T) {
+	data, entry := newQuarantineEntry(t)
+	if out, err := sqlite(t, quarantine.Of(data).Copy(entry), `INSERT INTO t SELECT value, '"<山\' FROM generate_series(10, 309)`); err != nil {
+		t.Fatal(out, err)
+	}
+	show := []string{"quarantine", "show", entry.ID, "--data-dir", data}
+	plain := call(t, nil, nil, show...)
+	if out, err := sqlite(t, entry.Path, "\n"+plain.out+"SELECT count(*) FROM t"); err != nil || out != "303" {
+		t.Errorf("the table has %s rows (error %v), want 303", out, err)
+	}
+	if out, err := sqlite(t, entry.Path, "DELETE FROM t WHERE id NOT IN (1, 3)"); err != nil {
+		t.Fatal(out, err)
+	}
+	var differ quarantineDiff
+	if err := json.Unmarshal([]byte(call(t, nil, nil, append(show, "--json")...).out), &differ); err != nil || differ.SQL != plain.out {
+		t.Errorf("the JSON has %d bytes of SQL (error %v), want the same %d as the plain output", len(differ.SQL), err, len(plain.out))
+	}
+	limited := call(t, []string{"LSNODE_LIMIT=100"}, nil, show...)
+	if want := "--limit 100 omits 201 rows of table t"; !strings.Contains(limited.err, want) {
+		t.Errorf("standard error is %q, want %q", limited.err, want)
+	}
+}
+
 func TestQuarantineExport(t *testing.T) {
 	data, entry := newQuarantineEntry(t)
 	out := filepath.Join(t.TempDir(), "out.db")

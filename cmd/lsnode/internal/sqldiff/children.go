@@ -13,38 +13,40 @@ import (
 type childCheck struct {
 	link
 	reader
-	removals map[string]*step // the steps that take a key away, by the parent's key in the current database
-	childKey []string         // nil if the child's references were not compared
-	childRow versions         // a child's reference and then its compared columns, by its key
+	plan     *plan
+	childKey []string // nil if the child's references were not compared
+	childRow versions // a child's reference and then its compared columns, by its key
 
 	whyReferenced, whyReplaced, whyParentStays string
 }
 
 func (c *comparison) checkChildren(ctx context.Context, l link) {
-	if l.parent == nil || !slices.ContainsFunc(l.parent.rowSteps, (*step).changesExistingRow) {
+	if l.parent == nil || !c.plan.changesExistingRows(l.parent) {
 		return
 	}
-	k := &childCheck{link: l, reader: reader{ctx: ctx}, removals: map[string]*step{},
+	k := &childCheck{link: l, reader: reader{ctx: ctx}, plan: c.plan,
 		whyReferenced: "because a row of " + sqltext.QuoteName(l.Child) + " would lose its parent, or get another one" + l.child.limitHint(),
 		whyReplaced: "because the lost commits may have deleted this row and reused its ID, and a row of " +
 			sqltext.QuoteName(l.Child) + " refers to it" + l.child.limitHint(),
 		whyParentStays: "because the change of its parent in " + sqltext.QuoteName(l.Parent) + " is skipped",
 	}
 	defer k.close()
-	if k.findRemovals(); len(k.removals) > 0 {
+	if k.findRemovals(); c.plan.hasRemovals() {
 		k.scanChildren()
 	}
 	if k.err == nil {
 		return
 	}
-	for _, s := range l.parent.rowSteps {
-		if s.changesExistingRow() && s.mayChange(l.To) {
+	for s := range c.plan.changesOfExistingRows(l.parent) {
+		if s.mayChange(l.To) {
 			c.skip(s, "because "+l.whyUnchecked(k.err))
 		}
 	}
 }
 
+// findRemovals records the steps that take a key away.
 func (k *childCheck) findRemovals() {
+	k.plan.clearRemovals()
 	t := k.parent
 	row := k.prepareVersions(t, t.columns, t.keyColumns)
 	currentKeys := k.prepare(t.now, k.Parent, slices.Concat(t.keyColumns, k.To), t.keyColumns)
@@ -52,16 +54,15 @@ func (k *childCheck) findRemovals() {
 	if len(common(k.To, t.definition.declared)) == len(k.To) {
 		keptHolder = k.prepare(t.kept, k.Parent, t.keyColumns, k.To)
 	}
-	for _, s := range t.rowSteps {
+	for s := range k.plan.changesOfExistingRows(t) {
 		switch {
-		case s.phase == inserts:
 		case s.phase == deletes, k.replacedInCopy(t, row, s.key):
-			k.removals[mapKey(s.key)] = s
+			k.plan.addRemoval(s.key, s)
 		case s.mayChange(k.To) && keptHolder != nil:
 			// The key may still match, if it is generated or has a collation.
 			n := len(t.keyColumns)
 			if keys := currentKeys(s.key); keys != nil && !sameRow(keptHolder(keys[n:]), s.key) {
-				k.removals[mapKey(keys[:n])] = s
+				k.plan.addRemoval(keys[:n], s)
 			}
 		}
 	}
@@ -79,7 +80,7 @@ func (k *childCheck) scanChildren() {
 		sqltext.QuoteName(k.Child), sqltext.QuoteName(k.Parent), qualified("p", k.To), qualified("+c", k.From))
 	n := len(k.parent.keyColumns)
 	k.each(k.parent.now, query, n+len(k.childKey), func(row []any) bool {
-		if removal := k.removals[mapKey(row[:n])]; removal != nil {
+		if removal := k.plan.removalOf(row[:n]); removal != nil {
 			k.checkChild(removal, row[n:])
 		}
 		return true
@@ -103,7 +104,7 @@ func (k *childCheck) checkChild(removal *step, key []any) {
 		c.require(s, removal, k.whyParentStays)
 		return
 	}
-	if !removal.skipped && !k.leftByLostCommits(key) {
+	if !k.plan.isSkipped(removal) && !k.leftByLostCommits(key) {
 		c.skip(removal, why)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -15,7 +16,7 @@ import (
 // Options configures [Compare].
 type Options struct {
 	// Limit caps how many rows per table the generated SQL changes. It separately caps how many rows are listed
-	// in SQL comments. The default is 100.
+	// in SQL comments. The default is no limit.
 	Limit int
 	Still bool // Set if no process writes to the current database. It is then read without locks.
 	// The Branch callback rebuilds the common ancestor of the two compared databases: a quarantined copy and
@@ -25,8 +26,8 @@ type Options struct {
 	// The callback returns false if the ancestor is unknown. [Compare] then cannot tell which database changed
 	// a row, so the generated SQL does not update or delete rows.
 	Branch func(now, path string) (known bool, err error)
-	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
-	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
+	// Dir is the directory for temporary copies. It needs room for the script, and for one copy of the
+	// database, or two if Branch is set. The default is [TempDir].
 	Dir string
 }
 
@@ -68,13 +69,7 @@ func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 // If a single table cannot be compared, Compare lists it in the report and continues with the others. Other
 // failures, such as an unreadable database, make it return an error.
 func Compare(ctx context.Context, kept, now string, out *sqlscript.Writer, o Options) (report Report, err error) {
-	o.Limit = cmp.Or(o.Limit, 100)
-	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
-		if info, err := os.Stat("/var/tmp"); err == nil && info.IsDir() {
-			o.Dir = "/var/tmp"
-		}
-	}
-	dir, err := os.MkdirTemp(o.Dir, "lsnode-compare-*")
+	dir, err := os.MkdirTemp(cmp.Or(o.Dir, TempDir()), "lsnode-compare-*")
 	if err != nil {
 		return report, fmt.Errorf("create temporary directory: %w", err)
 	}
@@ -83,7 +78,9 @@ func Compare(ctx context.Context, kept, now string, out *sqlscript.Writer, o Opt
 	if err := copyDatabase(ctx, now, scratch, o.Still); err != nil {
 		return report, err
 	}
-	c := &comparison{out: out, limit: o.Limit, diffs: map[string]*tableDiff{}}
+	c := &comparison{out: out, limit: cmp.Or(o.Limit, math.MaxInt), diffs: map[string]*tableDiff{}}
+	c.plan = openPlan(ctx, filepath.Join(dir, "plan.db"))
+	defer c.plan.close()
 	branch := scratch
 	if o.Branch != nil {
 		path := filepath.Join(dir, "branch.db")
@@ -95,13 +92,25 @@ func Compare(ctx context.Context, kept, now string, out *sqlscript.Writer, o Opt
 			branch = path
 		}
 	}
-	if err := c.read(ctx, kept, branch, scratch); err != nil {
+	if c.kept, err = openSide(ctx, kept, true); err != nil {
+		return report, err
+	}
+	defer func() { err = errors.Join(err, c.kept.close()) }()
+	if err := c.read(ctx, branch, scratch); err != nil {
 		return report, err
 	}
 	if err := c.dryRun(ctx, scratch); err != nil {
 		return report, err
 	}
 	return c.write()
+}
+
+// TempDir returns the directory for large temporary files: TMPDIR, or else /var/tmp, because /tmp may be in memory.
+func TempDir() string {
+	if info, err := os.Stat("/var/tmp"); err == nil && info.IsDir() && os.Getenv("TMPDIR") == "" {
+		return "/var/tmp"
+	}
+	return os.TempDir()
 }
 
 // comparison is one run of [Compare].
@@ -118,8 +127,7 @@ type comparison struct {
 	schema   int
 	compared int
 	tables   []*Table
-	notes    []string // comments about differences that no statement resolves
-	steps    []*step
+	plan     *plan
 	// commentedRows is set if a differing row has a comment instead of a statement, even if it is no known conflict.
 	commentedRows bool
 	diffs         map[string]*tableDiff // by folded name
@@ -127,11 +135,7 @@ type comparison struct {
 }
 
 // The read method compares the schemas and rows of two diverged databases and their common ancestor.
-func (c *comparison) read(ctx context.Context, kept, branch, now string) (err error) {
-	if c.kept, err = openSide(ctx, kept, true); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.kept.close()) }()
+func (c *comparison) read(ctx context.Context, branch, now string) (err error) {
 	if c.now, err = openSide(ctx, now, true); err != nil {
 		return err
 	}
@@ -162,12 +166,13 @@ func (c *comparison) read(ctx context.Context, kept, branch, now string) (err er
 }
 
 // compareTable compares one table. It records any error in the table's result, and fails only if ctx is
-// done.
+// done or the plan cannot be stored.
 func (c *comparison) compareTable(ctx context.Context, name string) error {
 	t := &tableDiff{comparison: c, stats: &Table{Name: name}}
+	c.plan.addTable(t)
 	t.stats.Err = t.run(ctx)
-	if ctx.Err() != nil {
-		return ctx.Err()
+	if !c.plan.usable() {
+		return c.plan.err
 	}
 	c.compared++
 	c.diffs[sqltext.Fold(name)] = t
@@ -177,9 +182,9 @@ func (c *comparison) compareTable(ctx context.Context, name string) error {
 	return nil
 }
 
-// note adds an SQL comment to the output.
+// note adds an SQL comment about a difference that no statement resolves.
 func (c *comparison) note(format string, args ...any) {
-	c.notes = append(c.notes, fmt.Sprintf(format, args...))
+	c.plan.addNote(fmt.Sprintf(format, args...))
 }
 
 var errNoKey = errors.New("no key identifies its rows on both sides")

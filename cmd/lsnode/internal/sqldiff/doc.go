@@ -40,8 +40,9 @@
 // Values are compared by storage class and content. The comparison skips generated columns, virtual tables and
 // their shadow tables, and SQLite's internal tables, such as sqlite_sequence.
 //
-// The inputs are opened read-only, and the current database is first copied in one read transaction. The output
-// is built in memory and is limited per table. Omitted rows are counted.
+// The inputs are opened read-only, and the current database is first copied in one read transaction. The script
+// is complete unless [Options.Limit] is set. Its statements and comments wait in a temporary database (plan.go), and are
+// streamed from there, so their number does not affect memory.
 //
 // # Creation times
 //

@@ -1,6 +1,7 @@
 package sqldiff
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ func (c *comparison) followReferences(ctx context.Context) error {
 	for _, l := range now {
 		c.checkChildren(ctx, l)
 	}
-	return ctx.Err()
+	return cmp.Or(ctx.Err(), c.plan.err)
 }
 
 // links returns the valid foreign keys of one database.
@@ -57,38 +58,26 @@ func (l link) whyUnchecked(err error) string {
 	return fmt.Sprintf("the references from %s to %s cannot be followed (%v)", sqltext.QuoteName(l.Child), sqltext.QuoteName(l.Parent), err)
 }
 
-// dependent is a step that must be skipped if another step is.
-type dependent struct {
-	step *step
-	why  string
-}
-
 // require records that s is right only if needed runs too.
 func (c *comparison) require(s, needed *step, why string) {
-	if needed.skipped {
+	if c.plan.isSkipped(needed) {
 		c.skip(s, why)
 		return
 	}
-	needed.dependents = append(needed.dependents, dependent{s, why})
+	c.plan.addDependent(needed, s, why)
 }
 
 // skip turns a step into a comment, and also the steps that need it, directly or not.
 func (c *comparison) skip(first *step, why string) {
-	for queue := []dependent{{first, why}}; len(queue) > 0; queue = queue[1:] {
-		s := queue[0].step
-		if s.skipped {
-			continue
-		}
-		s.skipped = true
-		queue = append(queue, s.dependents...)
+	c.plan.skip(first, why, func(s *step, why string) {
 		if s.standsIn() {
-			continue
+			return
 		}
-		if s.stats != nil {
-			s.stats.Conflicts++
+		if s.of != nil {
+			s.of.stats.Conflicts++
 		}
-		c.note("skipped, %s: %s;", queue[0].why, s.sql)
-	}
+		c.note("skipped, %s: %s;", why, s.sql)
+	})
 }
 
 // limitHint continues a reason that Options.Limit may have caused.

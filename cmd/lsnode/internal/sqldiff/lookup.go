@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lsnode/lsnode/internal/optional/sql/sqlscript"
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
@@ -95,13 +94,4 @@ func (r *reader) prepareVersions(t *tableDiff, selected, by []string) versions {
 // qualified lists columns after a table's alias. Without one, SQLite would take a missing column's name for a string.
 func qualified(alias string, columns []string) string {
 	return alias + "." + strings.Join(quoted(columns), ", "+alias+".")
-}
-
-// mapKey returns a string that is equal for equal values.
-func mapKey(values []any) string {
-	texts := make([]string, len(values))
-	for i, v := range values {
-		texts[i] = sqlscript.Literal(v)
-	}
-	return strings.Join(texts, ",")
 }

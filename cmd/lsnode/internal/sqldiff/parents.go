@@ -7,35 +7,23 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
-// parentSearch enforces that a written reference means the same row as in the quarantined copy.
+// checkParents enforces that a written reference means the same row as in the quarantined copy.
 //
 // A parent that both copies have can still be two rows: each side may have added the same order 7 for its own
 // customer 5. So a parent that has changed since the branch point gets a stand-in, which is a step without a statement.
 // The stand-in's references are checked in turn, and its children are skipped with it.
-type parentSearch struct {
-	queue    []*step
-	standIns map[rowName]*step
-}
-
-type rowName struct {
-	table *Table
-	key   string
-}
-
 func (c *comparison) checkParents(ctx context.Context, links []link) {
-	search := &parentSearch{queue: slices.Clone(c.steps), standIns: map[rowName]*step{}}
-	checks := map[*Table][]*parentCheck{}
+	checks := map[*tableDiff][]*parentCheck{}
 	for _, l := range links {
 		if l.inCopy() {
-			p := &parentCheck{link: l, reader: reader{ctx: ctx}, search: search}
+			p := &parentCheck{link: l, reader: reader{ctx: ctx}}
 			defer p.close()
-			checks[l.child.stats] = append(checks[l.child.stats], p)
+			checks[l.child] = append(checks[l.child], p)
 		}
 	}
-	for i := 0; i < len(search.queue) && ctx.Err() == nil; i++ {
-		s := search.queue[i]
-		for _, p := range checks[s.stats] {
-			if s.skipped || s.phase == deletes {
+	for s := range c.plan.all() {
+		for _, p := range checks[s.of] {
+			if s.phase == deletes || c.plan.isSkipped(s) {
 				break
 			}
 			switch v := p.check(s); {
@@ -58,12 +46,11 @@ type verdict struct {
 type parentCheck struct {
 	link
 	reader
-	search *parentSearch
 
-	reference  lookup   // a child's reference in the quarantined copy, by its key
-	parentKey  versions // a parent's key, by a reference
-	parentRow  versions // a parent's compared columns, by its key
-	verdicts   map[string]verdict
+	reference  lookup             // a child's reference in the quarantined copy, by its key
+	parentKey  versions           // a parent's key, by a reference
+	parentRow  versions           // a parent's compared columns, by its key
+	verdicts   map[string]verdict // at most maxVerdicts, by reference
 	whySkipped string
 	noted      bool // the script mentions reader.err
 }
@@ -132,9 +119,12 @@ func (p *parentCheck) changedHands(values []any) bool {
 	return !sameRow(key, p.parentKey.was(values)) || p.replacedInCopy(p.parent, p.parentRow, key)
 }
 
-// judge returns the verdict on a reference. It remembers those that take several queries.
+// maxVerdicts limits the cache of one foreign key.
+const maxVerdicts = 256
+
+// judge returns the verdict on a reference. It caches those that take several queries.
 func (p *parentCheck) judge(values []any) verdict {
-	name := mapKey(values)
+	name := string(encodeValues(values))
 	if v, ok := p.verdicts[name]; ok {
 		return v
 	}
@@ -146,6 +136,9 @@ func (p *parentCheck) judge(values []any) verdict {
 		if s.mayChange(p.To) || p.replacedInCopy(p.parent, p.parentRow, key) {
 			return verdict{why: p.whySkipped, needs: s}
 		}
+	}
+	if len(p.verdicts) == maxVerdicts {
+		clear(p.verdicts)
 	}
 	p.verdicts[name] = p.judgeExisting(key, p.parentKey.now(values))
 	return p.verdicts[name]
@@ -188,17 +181,16 @@ func (p *parentCheck) judgeExisting(key, holder []any) verdict {
 	case p.replaced(t, t.kept, key, was, kept), p.replaced(t, t.current, key, was, now):
 		return p.because("that may have been deleted, and its ID reused")
 	}
-	name := rowName{t.stats, mapKey(key)}
-	if p.search.standIns[name] == nil {
-		s := &step{stats: t.stats, phase: updates, key: key, leaves: t.equalColumns(kept, now)}
-		p.search.standIns[name] = s
-		p.search.queue = append(p.search.queue, s)
+	standIn := t.plan.standInOf(t, key)
+	if standIn == nil {
+		standIn = &step{of: t, phase: updates, key: key, leaves: t.equalColumns(kept, now)}
+		t.plan.add(standIn)
 		if !identical && !sameRow(was, now) && p.mayReuseID(t, t.current, key) {
 			t.note("check that this parent was only updated since, and not replaced by a new row with its ID: %s, %s",
 				sqltext.QuoteName(p.Parent), t.where(key))
 		}
 	}
 	v := p.because("whose own parent is missing or may be another row")
-	v.needs = p.search.standIns[name]
+	v.needs = standIn
 	return v
 }

@@ -48,7 +48,7 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 		f.LeftOut++
 		return
 	}
-	s := &step{stats: f, phase: inserts, key: slices.Clone(key)}
+	s := &step{of: t, phase: inserts, key: key}
 	switch {
 	case rowidCollision:
 		s.sql = t.insert(nil, kept)
@@ -64,24 +64,12 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 		s.match = t.unchanged(key, kept, was)
 		s.leaves = t.equalColumns(kept, was)
 		s.unrelated = t.reuse != nil && t.reuse.unrelated(was, kept)
-		if t.allColumns {
-			s.split = func() (string, string) { return t.delete(key, was), t.insert(key, kept) }
-		}
 	}
-	t.steps = append(t.steps, s)
-	t.rowSteps = append(t.rowSteps, s)
+	t.plan.add(s)
 }
 
 // stepOf returns the step for the row with the given key, or nil. The table's comparison must be complete.
-func (t *tableDiff) stepOf(key []any) *step {
-	if t.stepsByKey == nil {
-		t.stepsByKey = make(map[string]*step, len(t.rowSteps))
-		for _, s := range t.rowSteps {
-			t.stepsByKey[mapKey(s.key)] = s
-		}
-	}
-	return t.stepsByKey[mapKey(key)]
-}
+func (t *tableDiff) stepOf(key []any) *step { return t.plan.stepOf(t, key) }
 
 // equalColumns returns the folded names of the columns in which two versions of a row agree.
 func (t *tableDiff) equalColumns(a, b []any) (names []string) {

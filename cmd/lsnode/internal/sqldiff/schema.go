@@ -54,8 +54,7 @@ func (c *comparison) compareSchemas() {
 			if o.Kind == "table" {
 				after = createTables
 			}
-			c.steps = append(c.steps, &step{phase: after, about: "only in quarantine: " + o.Kind + " " + sqltext.QuoteName(o.Name),
-				sql: o.SQL})
+			c.plan.add(&step{phase: after, about: "only in quarantine: " + o.Kind + " " + sqltext.QuoteName(o.Name), sql: o.SQL})
 		}
 		c.schema++
 	}
@@ -87,5 +86,5 @@ func (c *comparison) tableNames() (names []string) {
 // writes reports whether the generated SQL changes rows of a table.
 func (c *comparison) writes(table string) bool {
 	t := c.diffs[sqltext.Fold(table)]
-	return t != nil && slices.ContainsFunc(t.rowSteps, func(s *step) bool { return !s.skipped })
+	return t != nil && c.plan.hasRemaining(t)
 }

@@ -1,6 +1,7 @@
 package sqldiff
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,9 +38,9 @@ func (c *comparison) write() (Report, error) {
 		c.out.Comment("table %s: %d rows only in quarantine, %d only now, %d different", name, f.Kept, f.Now, f.Changed)
 		report.Tables = append(report.Tables, *f)
 	}
-	if len(c.steps) == 0 {
+	if c.plan.scriptLength() == 0 {
 		c.writeNotes()
-		return report, c.out.Flush()
+		return report, cmp.Or(c.plan.err, c.out.Flush())
 	}
 	if c.omitsRows() {
 		c.out.Comment("WARNING: this script omits some rows, so a transaction that it reapplies may be partial. Review all comments.")
@@ -61,7 +62,7 @@ func (c *comparison) omitsRows() bool {
 }
 
 func (c *comparison) writeNotes() {
-	for _, note := range c.notes {
+	for note := range c.plan.notes() {
 		c.out.Comment("%s", note)
 	}
 }
@@ -73,11 +74,9 @@ func (c *comparison) writeTransaction(triggers sqlscript.TriggerPlan) error {
 			tx.CheckSchema(c.definitionUnchanged(t.Name))
 		}
 	}
-	// An active trigger may change a row before the row's own statement does, which then matches nothing.
-	for _, s := range c.steps {
-		if s.match != "" && triggers.MayWrite(s.stats.Name) {
-			tx.CheckRows(fmt.Sprintf("count(*) > 0 FROM %s WHERE %s", sqltext.QuoteName(s.stats.Name), s.match))
-			s.checked = true
+	for s := range c.plan.script(deletes, updates) {
+		if s.checkedFirst(triggers) {
+			tx.CheckRows(fmt.Sprintf("count(*) > 0 FROM %s WHERE %s", sqltext.QuoteName(s.of.stats.Name), s.match))
 		}
 	}
 	c.writeNotes() // A statement that the reviewer uncomments is part of the transaction.
@@ -85,7 +84,7 @@ func (c *comparison) writeTransaction(triggers sqlscript.TriggerPlan) error {
 		tx.Statement("DROP TRIGGER " + sqltext.QuoteName(o.Name))
 	}
 	c.writeDefinitions(createTables)
-	c.writeRows(tx)
+	c.writeRows(tx, triggers)
 	c.writeDefinitions(createOthers)
 	for _, o := range triggers.Suspended {
 		tx.Statement(o.SQL)
@@ -96,7 +95,16 @@ func (c *comparison) writeTransaction(triggers sqlscript.TriggerPlan) error {
 	for _, limit := range c.orphanLimits {
 		tx.CheckOrphans(limit.key, limit.allowed)
 	}
+	if c.plan.err != nil { // The script may lack statements, so it must not commit.
+		return c.plan.err
+	}
 	return tx.Commit()
+}
+
+// checkedFirst reports whether the script checks the step's condition before it changes any row. An active trigger may
+// change a row before the row's own statement does, which then matches nothing.
+func (s *step) checkedFirst(triggers sqlscript.TriggerPlan) bool {
+	return s.match != "" && triggers.MayWrite(s.of.stats.Name)
 }
 
 // definitionUnchanged returns the condition that a table and its triggers are as in the current database, which may
@@ -113,23 +121,18 @@ func (c *comparison) definitionUnchanged(table string) string {
 }
 
 func (c *comparison) writeDefinitions(phase int) {
-	for _, s := range c.steps {
-		if s.phase == phase {
-			c.out.Comment("%s", s.about)
-			c.out.Statement(s.sql)
-		}
+	for s := range c.plan.script(phase, phase) {
+		c.out.Comment("%s", s.about)
+		c.out.Statement(s.sql)
 	}
 }
 
-func (c *comparison) writeRows(tx *sqlscript.Transaction) {
+func (c *comparison) writeRows(tx *sqlscript.Transaction, triggers sqlscript.TriggerPlan) {
 	tx.Statement(createRecords)
 	tx.Statement(recordSuccess)
-	for _, s := range c.steps {
-		if s.stats == nil {
-			continue
-		}
+	for s := range c.plan.script(deletes, inserts) {
 		tx.Statement(s.sql)
-		if s.checked {
+		if s.checkedFirst(triggers) {
 			tx.Statement(recordSuccess)
 		} else {
 			tx.Statement(recordChanges)

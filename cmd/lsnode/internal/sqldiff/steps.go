@@ -27,30 +27,27 @@ const (
 
 // step is one generated SQL statement.
 type step struct {
-	stats      *Table // counters of the table that the statement modifies; nil for a schema statement
-	phase      int
-	about      string
-	sql        string
-	match      string                  // the WHERE condition of an UPDATE or DELETE, or ""
-	checked    bool                    // the script checks match before it changes any row
-	untested   bool                    // the dry run lacks an extension that sql needs
-	fallback   string                  // alternative to try if sql is rejected, or ""
-	split      func() (string, string) // For an UPDATE, returns an equivalent DELETE and INSERT. May be nil.
-	key        []any                   // the row's values in tableDiff.keyColumns
-	leaves     []string                // for an UPDATE, the columns that certainly keep their values, which excludes generated ones
-	dependents []dependent
-	unrelated  bool // for an UPDATE, the two versions look like different rows; see idReuse
-	skipped    bool // the statement has become a comment
-	ran        bool // the statement has taken effect in the current attempt of the dry run
+	id        int64      // in the plan
+	of        *tableDiff // the table that the statement modifies; nil for a schema statement
+	phase     int
+	about     string
+	sql       string
+	match     string   // the WHERE condition of an UPDATE or DELETE, or ""
+	fallback  string   // alternative to try if sql is rejected, or ""
+	key       []any    // the row's values in tableDiff.keyColumns
+	leaves    []string // for an UPDATE, the columns that certainly keep their values, which excludes generated ones
+	unrelated bool     // for an UPDATE, the two versions look like different rows; see idReuse
+	untested  bool     // the dry run lacks an extension that sql needs
 }
 
-// standsIn reports whether the step only represents an existing parent; see [parentSearch].
+// standsIn reports whether the step only represents an existing parent; see [comparison.checkParents].
 func (s *step) standsIn() bool { return s.sql == "" }
 
 func (s *step) changesExistingRow() bool { return s.phase == deletes || s.phase == updates }
 
-func (c *comparison) removeSkippedSteps() {
-	c.steps = slices.DeleteFunc(c.steps, func(s *step) bool { return s.skipped })
+// replacedBy returns a step for the DELETE or the INSERT into which [trial.swap] splits an UPDATE.
+func (s *step) replacedBy(statement string) *step {
+	return &step{of: s.of, phase: s.phase, sql: statement, untested: s.untested}
 }
 
 // trial runs the generated SQL statements on a temporary copy of the current database, in a transaction
@@ -63,9 +60,8 @@ type trial struct {
 // dryRun runs the generated SQL statements on a temporary copy of the current database. It turns statements
 // that fail, for example on a UNIQUE constraint, into comments.
 func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
-	c.removeSkippedSteps()
-	if len(c.steps) == 0 {
-		return nil
+	if !slices.ContainsFunc(c.plan.tables, c.plan.hasRemaining) {
+		return c.plan.err
 	}
 	db, err := sql.Open("sqlite3", URI(scratch, "_foreign_keys=0"))
 	if err != nil {
@@ -80,7 +76,7 @@ func (c *comparison) dryRun(ctx context.Context, scratch string) (err error) {
 	if err := t.run(ctx); err != nil {
 		return fmt.Errorf("test the statements: %w", err)
 	}
-	return nil
+	return c.plan.err
 }
 
 func (t *trial) run(ctx context.Context) error {
@@ -108,47 +104,41 @@ func (t *trial) run(ctx context.Context) error {
 	return t.limitOrphans(ctx, keys)
 }
 
-// settle leaves the steps that succeed in t.steps, in their order of execution, and returns the foreign keys. If a rejected
+// settle leaves the steps that succeed in the plan's script, and returns the foreign keys. If a rejected
 // step takes along a step that has already run, settle starts again without both.
 func (t *trial) settle(ctx context.Context) ([]sqlscript.ForeignKey, error) {
 	if _, err := t.conn.ExecContext(ctx, "SAVEPOINT attempt"); err != nil {
 		return nil, err
 	}
 	for {
-		done, keys, err := t.attempt(ctx)
+		keys, err := t.attempt(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if !slices.ContainsFunc(t.steps, func(s *step) bool { return s.ran && s.skipped }) {
-			t.steps = done
+		if !t.plan.scriptHasSkippedStep() {
 			return keys, nil
 		}
 		if _, err := t.conn.ExecContext(ctx, "ROLLBACK TO attempt"); err != nil {
 			return nil, err
 		}
-		t.removeSkippedSteps()
-		for _, s := range t.steps {
-			s.ran = false
-		}
+		t.plan.truncateScript(0)
 	}
 }
 
 // attempt runs all phases once.
-func (t *trial) attempt(ctx context.Context) (done []*step, keys []sqlscript.ForeignKey, err error) {
-	if done, err = t.runPhase(ctx, t.stepsOf(createTables, nil)); err != nil {
-		return nil, nil, err
+func (t *trial) attempt(ctx context.Context) (keys []sqlscript.ForeignKey, err error) {
+	if err = t.runPhase(ctx, createTables, nil); err != nil {
+		return nil, err
 	}
 	if keys, err = sqlscript.ReadForeignKeys(ctx, t.conn); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	for at := deletes; at <= createOthers; at++ {
-		these, err := t.runPhase(ctx, t.stepsOf(at, keys))
-		if err != nil {
-			return nil, nil, err
+	for phase := deletes; phase <= createOthers; phase++ {
+		if err := t.runPhase(ctx, phase, keys); err != nil {
+			return nil, err
 		}
-		done = append(done, these...)
 	}
-	return done, keys, nil
+	return keys, nil
 }
 
 // orphans counts foreign key violations, or returns 0 if it cannot.
@@ -165,43 +155,70 @@ func (c *comparison) mayHaveForeignKeys() bool {
 	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(sqltext.Fold(o.SQL), "references") })
 }
 
-// runPhase runs SQL statements whose order may change, and returns the successful ones in execution order.
-//
-// A statement can violate a UNIQUE constraint until another statement changes the conflicting row. So runPhase
-// retries the failed statements for as long as some of them succeed. As a last resort, it tries to split the
-// remaining updates into deletes and inserts (see swap). Statements that still fail become SQL comments.
-func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
-	for {
-		var left []*step
-		var why []error
-		for _, s := range steps {
-			rejected, err := t.do(ctx, s)
-			if err != nil {
-				return nil, err
+// runPhase runs the statements of one phase, whose order may change, and adds the successful ones to the script.
+// Statements that fail even in [trial.resolve] become SQL comments.
+func (t *trial) runPhase(ctx context.Context, phase int, keys []sqlscript.ForeignKey) error {
+	defer t.plan.clearRejections()
+	for _, table := range t.tablesOf(phase, keys) {
+		for s := range t.plan.remaining(table, phase) {
+			switch rejected, err := t.do(ctx, s); {
+			case err != nil:
+				return err
+			case rejected != nil:
+				t.plan.addRejection(s, rejected.Error())
+			default:
+				t.plan.addToScript(s)
 			}
-			if rejected == nil {
-				s.ran = true
-				done = append(done, s)
-				continue
-			}
-			left, why = append(left, s), append(why, rejected)
 		}
-		switch {
-		case len(left) == 0:
-			return done, nil
-		case len(left) < len(steps):
-			steps = left
-			continue
-		}
-		swapped, err := t.swap(ctx, left)
-		if err != nil || swapped != nil {
-			return append(done, swapped...), err
-		}
-		for i, s := range left {
-			t.skip(s, why[i].Error())
-		}
-		return done, nil
 	}
+	if err := t.resolve(ctx); err != nil {
+		return err
+	}
+	for r := range t.plan.rejections(false) {
+		t.skip(r.step, r.why)
+	}
+	return nil
+}
+
+// swapAfter is the number of rounds of retries after which [trial.resolve] prefers to split the updates.
+const swapAfter = 16
+
+// resolve runs as many of the rejected steps as it can.
+//
+// A statement can violate a UNIQUE constraint until another statement changes the conflicting row. So resolve retries
+// the steps for as long as some of them succeed, and then tries to split the remaining updates (see swap).
+//
+// If each row takes its neighbor's value, a round may resolve only one step, and the time would be quadratic. So the
+// rounds alternate their direction, which resolves a chain in the order of the keys, and a long search tries to split.
+func (t *trial) resolve(ctx context.Context) error {
+	for round := 0; ; round++ {
+		progressed, err := t.retry(ctx, round%2 == 1)
+		if err != nil {
+			return err
+		}
+		if !progressed || round == swapAfter {
+			if swapped, err := t.swap(ctx); err != nil || swapped || !progressed {
+				return err
+			}
+		}
+	}
+}
+
+// retry runs each rejected step again, and reports whether any has succeeded.
+func (t *trial) retry(ctx context.Context, backward bool) (progressed bool, _ error) {
+	for r := range t.plan.rejections(backward) {
+		switch rejected, err := t.do(ctx, r.step); {
+		case err != nil:
+			return false, err
+		case rejected == nil:
+			t.plan.addToScript(r.step)
+			t.plan.removeRejection(r)
+			progressed = true
+		case rejected.Error() != r.why:
+			t.plan.updateRejection(r, rejected.Error())
+		}
+	}
+	return progressed, nil
 }
 
 // The do method tests a generated statement on a temporary copy of the database. If SQLite rejects s.sql, the
@@ -213,7 +230,7 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !sqlscript.SafeToPrint(s.sql) {
 		return errors.New("a name contains unprintable characters"), nil
 	}
-	if s.stats != nil && ctx.Err() == nil {
+	if s.of != nil && ctx.Err() == nil {
 		ctx = context.WithoutCancel(ctx) // Otherwise the driver starts a goroutine for each row.
 	}
 	for {
@@ -234,45 +251,9 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 		case s.fallback == "":
 			return err, nil
 		}
-		s.sql, s.fallback = s.fallback, ""
+		t.plan.useFallback(s)
 	}
 }
 
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
 var missingExtension = regexp.MustCompile("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")
-
-// The swap method rewrites the given UPDATE statements as deletes followed by inserts. This helps when two rows
-// exchange values in a UNIQUE column.
-//
-// It runs the new statements on a temporary copy of the database and returns them. If any is rejected, it
-// changes nothing and returns nil.
-func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
-	var reinserts []*step
-	for _, s := range left {
-		if s.split == nil || !sqlscript.SafeToPrint(s.sql) {
-			return nil, nil
-		}
-		gone, made := s.split()
-		done = append(done, &step{stats: s.stats, phase: s.phase, sql: gone})
-		reinserts = append(reinserts, &step{stats: s.stats, phase: s.phase, sql: made})
-	}
-	done = append(done, reinserts...)
-	if _, err := t.conn.ExecContext(ctx, "SAVEPOINT swap"); err != nil {
-		return nil, err
-	}
-	for _, s := range done {
-		rejected, err := t.do(ctx, s)
-		if err != nil {
-			return nil, err
-		}
-		if rejected != nil {
-			_, err := t.conn.ExecContext(ctx, "ROLLBACK TO swap; RELEASE swap")
-			return nil, err
-		}
-	}
-	for _, s := range left {
-		s.ran = true
-	}
-	_, err = t.conn.ExecContext(ctx, "RELEASE swap")
-	return done, err
-}

@@ -14,6 +14,7 @@ import (
 // tableDiff compares the rows of one table.
 type tableDiff struct {
 	*comparison
+	id         int // in the plan
 	stats      *Table
 	key        []string // columns that identify a row, quoted as needed
 	keyColumns []string // the same columns, unquoted
@@ -49,8 +50,6 @@ type tableDiff struct {
 	baseline, current *side
 	created           *creationTime
 	reuse             *idReuse // nil if SQLite does not reuse the table's IDs
-	rowSteps          []*step
-	stepsByKey        map[string]*step // see stepOf
 }
 
 // differs reports whether the table has differing rows, or could not be compared. It returns false for a nil table.
