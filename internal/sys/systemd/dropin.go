@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Directive is one assignment in a drop-in.
+// Directive is one assignment in a drop-in's section [Service].
 type Directive struct {
 	File       string // the drop-in's name, without its directory
 	Key, Value string
@@ -38,24 +38,32 @@ func ReadDropIns(dir string) (all DropIns) {
 	return all
 }
 
+// parseDropIn returns the directives in the section [Service]. systemd ignores a service's directives elsewhere.
 func parseDropIn(name, text string) (all DropIns) {
+	inService := false
 	for _, line := range logicalLines(text) {
+		if line = strings.TrimSpace(line); strings.HasPrefix(line, "[") {
+			inService = line == "[Service]"
+			continue
+		}
 		key, value, ok := strings.Cut(line, "=")
-		if key = strings.TrimSpace(key); ok && !strings.ContainsAny(key, "#;") {
+		if key = strings.TrimSpace(key); ok && inService && !strings.ContainsAny(key, "#;") {
 			all = append(all, Directive{File: name, Key: key, Value: strings.TrimSpace(value)})
 		}
 	}
 	return all
 }
 
-// logicalLines omits comments, and joins each line that ends with a backslash to the next.
+// logicalLines omits comments, and joins each line that ends with a backslash to the next. Like systemd, it
+// accepts any line ending and UTF-8's byte order mark, but not UTF-16.
 func logicalLines(text string) (lines []string) {
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
 	var start string
 	for line := range strings.Lines(text) {
 		if trimmed := strings.TrimSpace(line); strings.HasPrefix(trimmed, "#") || strings.HasPrefix(trimmed, ";") {
 			continue
 		}
-		line = strings.TrimRight(line, "\r\n")
+		line = strings.TrimSuffix(line, "\n")
 		if backslashes := len(line) - len(strings.TrimRight(line, `\`)); backslashes%2 == 1 {
 			start += strings.TrimSuffix(line, `\`) + " "
 		} else {

@@ -16,11 +16,10 @@ import (
 func TestPlainServiceResetsEveryRestrictionOfTheUnit(t *testing.T) {
 	stays := strings.Fields(`Type User Group EnvironmentFile ExecStart ExecReload Restart RestartSec TimeoutStopSec NotifyAccess
 		KillMode OOMScoreAdjust OOMPolicy LimitNOFILE LimitMEMLOCK UMask StateDirectory StateDirectoryMode ConfigurationDirectory
-		RuntimeDirectory RuntimeDirectoryMode AmbientCapabilities ProcSubset KeyringMode SystemCallErrorNumber WantedBy`)
+		RuntimeDirectory RuntimeDirectoryMode AmbientCapabilities ProcSubset KeyringMode SystemCallErrorNumber`)
 	unit, err := os.ReadFile("../../../deploy/lsnode.service")
 	testenv.Must(t, err)
-	_, service, _ := strings.Cut(string(unit), "[Service]")
-	for _, d := range parseDropIn("the unit", service) {
+	for _, d := range parseDropIn("the unit", string(unit)) {
 		if reset := strings.Contains(PlainService(false), "\n"+d.Key+"="); reset == slices.Contains(stays, d.Key) {
 			t.Errorf("%s is reset: %t", d, reset)
 		}
@@ -37,7 +36,7 @@ func TestPlainPreludeYieldsToTheOperator(t *testing.T) {
 		"unread drop-in": {"", "077", "0077\nsurvived\n"},
 		"own SIGPIPE":    {"IgnoreSIGPIPE=false", "027", "0022\n"},
 	} {
-		script := "umask " + c.umask + "; " + parseDropIn("override.conf", c.dropIn).PlainPrelude() + "umask; kill -PIPE $$; echo survived"
+		script := "umask " + c.umask + "; " + serviceDropIn("override.conf", c.dropIn).PlainPrelude() + "umask; kill -PIPE $$; echo survived"
 		if out, _ := exec.Command("sh", "-c", script).Output(); string(out) != c.want {
 			t.Errorf("%s: the program prints %q, want %q", name, out, c.want)
 		}
@@ -46,7 +45,7 @@ func TestPlainPreludeYieldsToTheOperator(t *testing.T) {
 
 func TestLiftedSandboxLeavesRestrictionsToTheOperator(t *testing.T) {
 	needs := Needs{Program: true, Choice: SandboxLifted, Strict: true, Writes: []string{"/srv/app", "/opt/app"},
-		DropIns: parseDropIn("override.conf", "MemoryDenyWriteExecute=yes\nProtectHome=yes")}
+		DropIns: serviceDropIn("override.conf", "MemoryDenyWriteExecute=yes\nProtectHome=yes")}
 	const want = "[Service]\nReadWritePaths=-/srv -/mnt \"-/opt/app\"\nX-Sandbox=lifted\n"
 	if got := Sandbox(needs); got != want {
 		t.Errorf("Sandbox() = %q, want %q", got, want)

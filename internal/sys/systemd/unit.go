@@ -29,6 +29,23 @@ func (n Needs) PrivateTmp() bool {
 	return n.Choice != SandboxLifted || requested
 }
 
+// Check rejects a directory that [Sandbox] would have to list but cannot, because ReadWritePaths has no escape for a
+// line break.
+func (n Needs) Check() error {
+	for _, dir := range slices.Concat(n.Writes, n.Extra) {
+		if n.mustList(dir) && hasLineBreak(dir) {
+			return fmt.Errorf("directory %q has a line break, so systemd cannot make it writable under ProtectSystem=strict; rename it", dir)
+		}
+	}
+	return nil
+}
+
+// mustList reports whether the service can write to dir only if ReadWritePaths names it.
+func (n Needs) mustList(dir string) bool { return n.Strict && !isUnder(dir, writableDirs...) }
+
+// hasLineBreak reports whether text has a character at which systemd ends a line.
+func hasLineBreak(text string) bool { return strings.ContainsAny(text, "\n\r\x00") }
+
 // UserDropIn returns a drop-in that runs the service as the given user and group.
 func UserDropIn(user, group string) string {
 	return fmt.Sprintf("[Service]\nUser=%s\nGroup=%s\n", user, group)
@@ -52,7 +69,8 @@ var writableDirs = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
 //
 // It lifts the protection of a whole tree, because ReadWritePaths is a bind mount that stays with a directory when the
 // directory is replaced, and keeps the service on a volume that the host has unmounted. Only a unit with
-// ProtectSystem=strict gets ReadWritePaths, because it cannot write otherwise.
+// ProtectSystem=strict gets ReadWritePaths, because it cannot write otherwise. The list omits a directory that
+// [Needs.Check] rejects.
 //
 // If the sandbox is lifted, the result adds no restriction, and overrules the operator only to keep a directory writable.
 func Sandbox(needs Needs) string {
@@ -80,7 +98,7 @@ func Sandbox(needs Needs) string {
 				system = "ProtectSystem=no\n"
 			}
 		}
-		if needs.Strict && !isUnder(dir, writableDirs...) {
+		if needs.mustList(dir) && !hasLineBreak(dir) {
 			writes += ` "-` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(dir) + `"`
 		}
 	}

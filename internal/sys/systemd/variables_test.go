@@ -37,7 +37,7 @@ func TestVariablesOfDropIns(t *testing.T) {
 		"EnvironmentFile=-DIR/missing\nEnvironmentFile=-DIR": "UNIT=unit",
 		"EnvironmentFile=": "",
 	} {
-		got, skipped, err := parseDropIn("override.conf", strings.ReplaceAll(dropIn, "DIR", dir)).Variables([]string{"UNIT=unit"})
+		got, skipped, err := serviceDropIn("override.conf", strings.ReplaceAll(dropIn, "DIR", dir)).Variables([]string{"UNIT=unit"})
 		if slices.Sort(got); len(skipped) > 0 {
 			got = append(got, "skipped")
 		}
@@ -45,7 +45,7 @@ func TestVariablesOfDropIns(t *testing.T) {
 			t.Errorf("%q: %q, %v; want %q", dropIn, got, err, want)
 		}
 	}
-	if _, _, err := parseDropIn("override.conf", "EnvironmentFile="+dir+"/missing").Variables(nil); !errors.Is(err, fs.ErrNotExist) {
+	if _, _, err := serviceDropIn("override.conf", "EnvironmentFile="+dir+"/missing").Variables(nil); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a required file is missing, but the error is %v", err)
 	}
 }
@@ -59,7 +59,7 @@ func TestUmaskOfThePrograms(t *testing.T) {
 	}{
 		{nil, "", 0o027}, {plain, "", 0o022}, {nil, "UMask=002", 0o002}, {plain, "UMask=0027", 0o027}, {plain, "UMask=$(id)", 0o027},
 	} {
-		if got := slices.Concat(c.base, parseDropIn("override.conf", c.dropIn)).Umask(); got != c.want {
+		if got := slices.Concat(c.base, serviceDropIn("override.conf", c.dropIn)).Umask(); got != c.want {
 			t.Errorf("%q with %d other directives: Umask() = %o, want %o", c.dropIn, len(c.base), got, c.want)
 		}
 	}

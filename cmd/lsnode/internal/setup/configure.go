@@ -301,6 +301,9 @@ func (v view) apply(ctx context.Context, p servicePlan) (summary string, err err
 	// The installation has made systemd reread the drop-ins, which can change ProtectSystem.
 	if strict := systemd.UnitIsStrict(); err == nil && strict != p.needs.Strict {
 		p.needs.Strict = strict
+		if err := p.needs.Check(); err != nil {
+			return summary, err
+		}
 		if restarted, err = v.install(ctx, []systemd.File{v.sandboxFile(p.needs)}); restarted && summary == "unchanged" {
 			summary = "changed sandbox"
 		}

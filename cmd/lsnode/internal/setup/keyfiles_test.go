@@ -18,7 +18,9 @@ func (h *testHost) check(r Request) error {
 }
 
 // shareTmp lets the service see the host's files, which are under /tmp.
-func (h *testHost) shareTmp() { h.write(serviceDropIns+"/tmp.conf", "PrivateTmp=no\n", 0o644) }
+func (h *testHost) shareTmp() {
+	h.write(serviceDropIns+"/tmp.conf", "[Service]\nPrivateTmp=no\n", 0o644)
+}
 
 func TestUnreadableKeyFileChangesNothing(t *testing.T) {
 	if os.Getuid() != 0 {
@@ -44,9 +46,9 @@ func TestUnreadableKeyFileChangesNothing(t *testing.T) {
 
 	h.configure(Request{User: "root", Settings: set("http-key", key)})
 	expectText(t, h.check(Request{User: "nobody"}), "user nobody cannot read")
-	h.write(serviceDropIns+"/override.conf", "SupplementaryGroups=daemon\n", 0o644)
+	h.write(serviceDropIns+"/override.conf", "[Service]\nSupplementaryGroups=daemon\n", 0o644)
 	expectText(t, h.check(Request{User: "nobody"}), "user nobody cannot read")
-	h.write(serviceDropIns+"/override.conf", "SupplementaryGroups=daemon root\n", 0o644)
+	h.write(serviceDropIns+"/override.conf", "[Service]\nSupplementaryGroups=daemon root\n", 0o644)
 	testenv.Must(t, h.check(Request{User: "nobody"}))
 }
 
@@ -60,7 +62,7 @@ func TestRelativeKeyFileIsResolvedAsTheServiceDoes(t *testing.T) {
 	if dir, err := os.Getwd(); dir != "/" {
 		t.Errorf("the settings are checked in %s (%v), want /", dir, err)
 	}
-	h.write(serviceDropIns+"/override.conf", "WorkingDirectory="+h.root+"\n", 0o644)
+	h.write(serviceDropIns+"/override.conf", "[Service]\nWorkingDirectory="+h.root+"\n", 0o644)
 	testenv.Must(t, h.check(inCallersDirectory))
 }
 

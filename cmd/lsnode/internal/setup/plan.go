@@ -55,6 +55,9 @@ func (v view) plan(ctx context.Context, account systemd.User) (p servicePlan, er
 	}
 	p.config, p.inherited = cfg, v.inheritedArchive(ctx, cfg)
 	v.planFiles(&p, command)
+	if err := p.needs.Check(); err != nil {
+		return p, err
+	}
 	v.listChanges(&p, given)
 	return p, nil
 }

@@ -91,3 +91,11 @@ func TestNewHostCopiesItsPeersSandbox(t *testing.T) {
 		added.expectPlain(want)
 	}
 }
+
+func TestStrictSandboxRejectsADirectoryWithALineBreak(t *testing.T) {
+	h := newTestHost(t)
+	h.write("/systemctl", "#!/bin/sh\ncase \"$*\" in *ProtectSystem*) echo strict ;; esac\n", 0o755)
+	err := h.open().Configure(t.Context(), Request{User: h.user, Writable: []string{h.root + "/a\nNice=19"}})
+	expectText(t, err, "has a line break")
+	expectText(t, h.read(servicePaths), "!Nice")
+}

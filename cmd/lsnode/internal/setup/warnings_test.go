@@ -119,17 +119,17 @@ func TestSetupRefusesOnlyAListWithoutInternetFamilies(t *testing.T) {
 		{"true", "AF_PACKET \\\n AF_INET", "<nil>"},
 	} {
 		t.Run(c.exec+" "+c.lists, func(t *testing.T) {
-			h.write(serviceDropIns+"/ip.conf", strings.ReplaceAll(","+c.lists, ",", "\nRestrictAddressFamilies="), 0o644)
+			h.write(serviceDropIns+"/ip.conf", "[Service]"+strings.ReplaceAll(","+c.lists, ",", "\nRestrictAddressFamilies="), 0o644)
 			expectText(t, h.open().Configure(t.Context(), Request{User: h.user, Check: true, Settings: set("exec", c.exec)}), c.want)
 		})
 	}
-	h.write(serviceDropIns+"/ip.conf", "RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK AF_PACKET", 0o644)
+	h.write(serviceDropIns+"/ip.conf", "[Service]\nRestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK AF_PACKET", 0o644)
 	expectText(t, h.expectPlain(true, "exec", "true"), "!warning")
 }
 
 func TestListsThatThePlainServiceResetsGetNoWarning(t *testing.T) {
 	h := newTestHost(t)
-	h.write(serviceDropIns+"/00-floating-ip.conf", "RestrictAddressFamilies=AF_PACKET\nSystemCallFilter=@mount\n", 0o644)
+	h.write(serviceDropIns+"/00-floating-ip.conf", "[Service]\nRestrictAddressFamilies=AF_PACKET\nSystemCallFilter=@mount\n", 0o644)
 	expectText(t, h.expectPlain(true, "exec", "true"), "!warning")
 }
 
