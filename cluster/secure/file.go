@@ -3,13 +3,13 @@ package secure
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 
 	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // TokenFile is the name of the token file in a data directory.
@@ -18,7 +18,8 @@ const TokenFile = "cluster.token"
 // ErrTokenFile is wrapped when a token file is accessible to all users of the host.
 var ErrTokenFile = errors.New("the token file is accessible to all users of this host")
 
-const maxTokenFile = 4096
+// maxTokenFile leaves room for comments.
+const maxTokenFile = 1 << 20
 
 // LoadToken reads a token from a file. The error wraps [fs.ErrNotExist] if the file is missing. It wraps
 // [ErrTokenFile] if a regular file's mode grants access to all users, so that the operator learns of the
@@ -38,18 +39,18 @@ func LoadToken(path string) (t Token, err error) {
 			fmt.Errorf("read token %s: %w (mode %04o); set the mode to 0600, and create a new token if it may have been read",
 				path, ErrTokenFile, info.Mode().Perm())
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
+	text, err := textfile.ReadAll(f, path, maxTokenFile)
 	if err != nil {
 		return Token{}, fmt.Errorf("read token: %w", err)
 	}
-	if t, err = ParseToken(tokenFileNoise.ReplaceAllString(string(text), "")); err != nil {
+	if t, err = ParseToken(tokenComment.ReplaceAllString(text, "")); err != nil {
 		return Token{}, fmt.Errorf("read %s: %w", path, err)
 	}
 	return t, nil
 }
 
-// tokenFileNoise matches what an editor or an operator may add to a token file: a byte order mark and comments.
-var tokenFileNoise = regexp.MustCompile(`^\x{FEFF}|#.*`)
+// tokenComment matches a comment in a token file.
+var tokenComment = regexp.MustCompile(`#.*`)
 
 // SaveToken durably writes the token to a data directory with mode 0600. It succeeds if the same token is
 // already there. A different token is not replaced, and the error wraps [fs.ErrExist].

@@ -5,14 +5,14 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"net/http"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // authLevel is the kind of token that an endpoint requires. The zero value is the strictest, so an endpoint
@@ -179,12 +179,12 @@ func ReadTokens(path string) (tokens []string, err error) {
 // tokenComment matches a comment in a line of a token file. A # inside a token does not start one.
 var tokenComment = regexp.MustCompile(`(^|\s)#.*`)
 
-// tokenLines yields the line number and content of each line of a token file. It strips byte order marks,
-// comments and surrounding white space, and skips lines that are then empty.
-func tokenLines(body []byte) iter.Seq2[int, string] {
+// tokenLines yields the line number and content of each line of a token file. It strips comments and surrounding
+// white space, and skips lines that are then empty.
+func tokenLines(body string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
-		for i, line := range strings.Split(string(body), "\n") {
-			line = strings.TrimSpace(strings.TrimPrefix(line, "\uFEFF"))
+		for i, line := range strings.Split(body, "\n") {
+			line = strings.TrimPrefix(line, "\uFEFF") // from joining files that each have a byte order mark
 			if line = strings.TrimSpace(tokenComment.ReplaceAllString(line, "")); line != "" && !yield(i+1, line) {
 				return
 			}
@@ -200,17 +200,9 @@ func eachToken(path, createFlag string, add func(line string) error) (err error)
 			err = fmt.Errorf("read tokens: %w", err)
 		}
 	}()
-	f, err := os.Open(path)
+	body, err := textfile.Read(path, maxTokenFile)
 	if err != nil {
 		return hideTokenInPath(path, err)
-	}
-	defer f.Close()
-	body, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
-	if err != nil {
-		return err
-	}
-	if len(body) > maxTokenFile {
-		return fmt.Errorf("%s is larger than %d bytes; check that it is a token file", path, maxTokenFile)
 	}
 	for number, line := range tokenLines(body) {
 		if err := add(line); err != nil { // report the line number, never the line, which holds a secret

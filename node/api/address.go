@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -8,12 +9,12 @@ import (
 	"io/fs"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/sys/atomicfile"
 	"github.com/lsnode/lsnode/internal/sys/ownedfile"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // Files in the data directory: addressFile records the running node's HTTP address, and TokenFile holds the
@@ -123,10 +124,13 @@ func DialAddress(address string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
+// maxSingleTokenFile limits a file with one token. It leaves room for comments.
+const maxSingleTokenFile = 1 << 20
+
 // ReadToken reads the cluster token from a file. It ignores surrounding white space, comments and a byte order
 // mark. The file must contain exactly one token.
 func ReadToken(path string) (string, error) {
-	body, err := os.ReadFile(path)
+	body, err := textfile.Read(path, maxSingleTokenFile)
 	if err != nil {
 		return "", fmt.Errorf("read token: %w", hideTokenInPath(path, err))
 	}
@@ -140,10 +144,15 @@ func LocalToken(dataDir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read token: %w", err)
 	}
-	return parseToken(filepath.Join(dataDir, TokenFile), body)
+	path := filepath.Join(dataDir, TokenFile)
+	text, err := textfile.ReadAll(bytes.NewReader(body), path, maxSingleTokenFile)
+	if err != nil {
+		return "", fmt.Errorf("read token: %w", err)
+	}
+	return parseToken(path, text)
 }
 
-func parseToken(path string, body []byte) (string, error) {
+func parseToken(path, body string) (string, error) {
 	var token string
 	for number, line := range tokenLines(body) {
 		if token != "" {

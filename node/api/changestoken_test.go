@@ -61,7 +61,8 @@ func TestChangesToken(t *testing.T) {
 // Token files may have a byte order mark, CRLF, tabs and comments. A # inside a token is part of it.
 func TestTokenFileSyntax(t *testing.T) {
 	const token = "a-token-with-a-#-inside"
-	for _, text := range []string{token, "\uFEFF" + token + "\r\n", "\uFEFF# for Ann\n\t" + token + "\t# since May\n"} {
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(token+"\r\n", ""), "\x00") + "\x00"
+	for _, text := range []string{token, utf16, "\uFEFF" + token + "\r\n", "\uFEFF# for Ann\n\t" + token + "\t# since May\n"} {
 		path := tokenFile(t, text)
 		if all, err := ReadTokens(path); err != nil || len(all) != 1 || all[0] != token {
 			t.Errorf("ReadTokens(%q) = %q, %v", text, all, err)
@@ -75,5 +76,14 @@ func TestTokenFileSyntax(t *testing.T) {
 	}
 	if _, err := ReadTokens(tokenFile(t, token+" app:changes")); err == nil || strings.Contains(err.Error(), token) {
 		t.Errorf("a restricted token in a file of admin tokens: %v", err)
+	}
+}
+
+func TestReadTokenRejectsOtherFiles(t *testing.T) {
+	for want, text := range map[string]string{" is larger than": strings.Repeat("a", maxSingleTokenFile+1), " is not UTF-8": "SQLite format 3\x00"} {
+		path := tokenFile(t, text)
+		if _, err := ReadToken(path); err == nil || !strings.Contains(err.Error(), path+want) {
+			t.Errorf("ReadToken() = %v, want %q", err, path+want)
+		}
 	}
 }

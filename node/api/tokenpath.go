@@ -3,6 +3,7 @@ package api
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 )
 
@@ -12,7 +13,7 @@ var tokenShape = regexp.MustCompile(`(?i)ls[nh]1-[a-z0-9]{20,}`)
 // hideTokenInPath returns the error of opening a token file. If the path is itself a token, it returns an error
 // without the path, because errors end up in logs.
 func hideTokenInPath(path string, err error) error {
-	if !tokenShape.MatchString(path) {
+	if _, fromSystem := errors.AsType[*fs.PathError](err); !fromSystem || !tokenShape.MatchString(path) {
 		return err
 	}
 	return fmt.Errorf("the file's name looks like a token: %w; save the token in a file, and pass that file's path", errors.Unwrap(err))

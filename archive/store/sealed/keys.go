@@ -1,10 +1,10 @@
 package sealed
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -13,6 +13,8 @@ import (
 	"filippo.io/age"
 	"filippo.io/age/agessh"
 	"golang.org/x/crypto/ssh"
+
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // Errors for unusable keys.
@@ -169,21 +171,23 @@ func readIdentity(path string) (_ []age.Identity, err error) {
 				"and replace the key if it may have been read",
 				ErrIdentity, info.Mode().Perm())
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxIdentityFileSize+1))
+	in := bufio.NewReader(f)
+	if head, _ := in.Peek(len(intro)); string(head) == intro { // An encrypted file is not text.
+		return nil, fmt.Errorf("%w: %s (age -d)", ErrIdentity, locked)
+	}
+	text, err := textfile.ReadAll(in, "it", maxIdentityFileSize)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrIdentity, err)
 	}
-	if len(text) > maxIdentityFileSize {
-		return nil, fmt.Errorf("%w: it is larger than %d bytes", ErrIdentity, maxIdentityFileSize)
-	}
-	return parseIdentities(text)
+	return parseIdentities([]byte(text))
 }
 
+const locked = "it is protected by a passphrase, which lsnode cannot prompt for; provide a copy without one, with mode 0600"
+
 func parseIdentities(text []byte) ([]age.Identity, error) {
-	const locked = "it is protected by a passphrase, which lsnode cannot prompt for; provide a copy without one, with mode 0600"
 	start := bytes.TrimSpace(text)
 	switch {
-	case bytes.HasPrefix(start, []byte(intro)), bytes.HasPrefix(start, []byte("-----BEGIN AGE ENCRYPTED FILE-----")):
+	case bytes.HasPrefix(start, []byte("-----BEGIN AGE ENCRYPTED FILE-----")):
 		return nil, fmt.Errorf("%w: %s (age -d)", ErrIdentity, locked)
 	case bytes.HasPrefix(start, []byte("-----BEGIN ")):
 		key, err := agessh.ParseIdentity(start)

@@ -1,15 +1,12 @@
 package systemd
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 )
 
@@ -31,8 +28,8 @@ var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 
 // ParseDotenv parses a .env file and returns its variables as NAME=VALUE, without quoting.
 //
-// It accepts "export", single and double quotes (also across lines), comments, any line ending, a byte order
-// mark and UTF-16.
+// It accepts "export", single and double quotes (also across lines), comments and any line ending. In double quotes,
+// it decodes \n, \r and \t.
 //
 // Outside single quotes, $NAME and ${NAME} expand to variables from earlier lines. If no earlier line sets the
 // variable:
@@ -42,18 +39,15 @@ var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 //
 // A syntax error gives the line number but never quotes the line, because any part of a malformed line may be a
 // secret. The common dotenv libraries quote the line, which is why none is used here.
-func ParseDotenv(data []byte) (variables []string, err error) { return parseDotenv(data, false) }
+func ParseDotenv(text string) (variables []string, err error) { return parseDotenv(text, false) }
 
 // ParseNewDotenv is like [ParseDotenv] for a file that is not installed yet. It also rejects a line that was pasted from a
 // unit, which would set a variable named Environment instead of the intended ones.
-func ParseNewDotenv(data []byte) (variables []string, err error) { return parseDotenv(data, true) }
+func ParseNewDotenv(text string) (variables []string, err error) { return parseDotenv(text, true) }
 
-func parseDotenv(data []byte, rejectUnitLines bool) (variables []string, err error) {
-	all, err := decodeText(data)
-	if err != nil {
-		return nil, err
-	}
-	values := map[string]string{}
+func parseDotenv(all string, rejectUnitLines bool) (variables []string, err error) {
+	all = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(all)
+	earlier := &expansion{values: map[string]string{}}
 	for text := all; ; {
 		if text = strings.TrimLeftFunc(text, isBlank); text == "" {
 			return variables, nil
@@ -62,21 +56,22 @@ func parseDotenv(data []byte, rejectUnitLines bool) (variables []string, err err
 			text = rest
 			continue
 		}
-		number := 1 + strings.Count(all[:len(all)-len(text)], "\n")
+		before := all[:len(all)-len(text)]
+		atLine := func(err error) error { return fmt.Errorf("line %d: %w", 1+strings.Count(before, "\n"), err) }
 		if rejectUnitLines && unitLine.MatchString(text) {
-			return nil, fmt.Errorf("line %d: Environment= and EnvironmentFile= belong in a systemd unit; "+
-				"write each of their variables on a line of its own, as NAME=VALUE", number)
+			return nil, atLine(errors.New("the directives Environment= and EnvironmentFile= belong in a systemd unit; " +
+				"write each of their variables on a line of its own, as NAME=VALUE"))
 		}
 		text = text[len(exportPrefix.FindString(text)):]
 		m := assignment.FindStringSubmatch(text)
 		if m == nil {
-			return nil, fmt.Errorf("line %d: expected NAME=VALUE, where NAME consists of letters, digits and underscores", number)
+			return nil, atLine(errors.New("expected NAME=VALUE, where NAME consists of letters, digits and underscores"))
 		}
 		var value string
-		if value, text, err = dotenvValue(text[strings.IndexByte(text, '=')+1:], values); err != nil {
-			return nil, fmt.Errorf("line %d: %w", number, err)
+		if value, text, err = dotenvValue(text[strings.IndexByte(text, '=')+1:], earlier); err != nil {
+			return nil, atLine(err)
 		}
-		values[m[1]] = value
+		earlier.values[m[1]] = value
 		variables = append(variables, m[1]+"="+value)
 	}
 }
@@ -84,26 +79,9 @@ func parseDotenv(data []byte, rejectUnitLines bool) (variables []string, err err
 // isBlank reports whether r is whitespace, or an invisible character that editors and web pages add.
 func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' }
 
-// decodeText converts a text file to UTF-8 with LF line endings.
-func decodeText(data []byte) (string, error) {
-	for mark, order := range map[string]binary.ByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
-		if bytes.HasPrefix(data, []byte(mark)) && len(data)%2 == 0 {
-			units := make([]uint16, len(data)/2)
-			for i := range units {
-				units[i] = order.Uint16(data[2*i:])
-			}
-			data = []byte(string(utf16.Decode(units)))
-		}
-	}
-	if !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
-		return "", errors.New("the file is not UTF-8 text; save it as UTF-8")
-	}
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), nil
-}
-
 // dotenvValue parses the text after the equals sign of an assignment in a .env file. It returns the value and
 // the remaining lines of the file.
-func dotenvValue(text string, earlier map[string]string) (value, rest string, err error) {
+func dotenvValue(text string, earlier *expansion) (value, rest string, err error) {
 	line, rest, _ := strings.Cut(text, "\n")
 	start := strings.TrimLeftFunc(line, isBlank)
 	switch first, _ := utf8.DecodeRuneInString(start); {
@@ -116,7 +94,7 @@ func dotenvValue(text string, earlier map[string]string) (value, rest string, er
 		if line = strings.TrimFunc(line, isBlank); strings.HasSuffix(line, `\`) {
 			return "", "", errors.New("the value ends with a backslash; put it in single quotes, which may span lines")
 		}
-		value, err = expandValue(line, false, earlier)
+		value, err = earlier.expand(line, false)
 		return value, rest, err
 	}
 	text = text[len(line)-len(start):]
@@ -134,16 +112,26 @@ func dotenvValue(text string, earlier map[string]string) (value, rest string, er
 		return "", "", errors.New("unexpected text after the closing quote")
 	}
 	if value = text[1:end]; quote == '"' {
-		value, err = expandValue(value, true, earlier)
+		value, err = earlier.expand(value, true)
 	}
 	return value, rest, err
 }
 
 // escapes maps the character after a backslash in a double-quoted value to its meaning.
-var escapes = map[byte]string{'n': "\n", '"': `"`, '\\': `\`, '$': "$", '`': "`", '\n': ""}
+var escapes = map[byte]string{'n': "\n", 'r': "\r", 't': "\t", '"': `"`, '\\': `\`, '$': "$", '`': "`", '\n': ""}
 
-// expandValue expands references to earlier variables and, in a double-quoted value, backslash escapes.
-func expandValue(text string, quoted bool, earlier map[string]string) (string, error) {
+// maxExpansion limits the bytes that all references of a file insert. Otherwise, a few lines that each repeat the
+// previous value would exhaust memory.
+const maxExpansion = 1 << 20
+
+// expansion holds the variables of a file's earlier lines.
+type expansion struct {
+	values   map[string]string
+	inserted int // bytes that references have inserted so far
+}
+
+// expand expands references to earlier variables and, in a double-quoted value, backslash escapes.
+func (e *expansion) expand(text string, quoted bool) (string, error) {
 	if strings.HasPrefix(text, "$(") && strings.HasSuffix(text, ")") {
 		return "", errors.New("command substitution is not supported; write the value itself, in single quotes")
 	}
@@ -151,7 +139,11 @@ func expandValue(text string, quoted bool, earlier map[string]string) (string, e
 	for text != "" {
 		part, length := text[:1], 1
 		if m := reference.FindStringSubmatch(text); m != nil {
-			if value, ok := earlier[m[1]+m[2]]; ok {
+			if value, ok := e.values[m[1]+m[2]]; ok {
+				if e.inserted += len(value); e.inserted > maxExpansion {
+					return "", fmt.Errorf("references to other variables expand to more than %d MiB; "+
+						"use single quotes for a literal $", maxExpansion>>20)
+				}
 				part, length = value, len(m[0])
 			} else if m[2] == "" || slices.Contains(shellVariables, m[2]) {
 				return "", errors.New("the value refers to a variable that no earlier line sets; " +

@@ -86,7 +86,7 @@ func parseMapping(text string) (*yaml.Node, error) {
 
 // HasSettings reports whether a configuration file contains more than comments, blank lines and "---" markers.
 func HasSettings(text string) bool {
-	for line := range strings.Lines(strings.ReplaceAll(strings.TrimPrefix(text, "\uFEFF"), "\r", "\n")) {
+	for line := range strings.Lines(strings.ReplaceAll(text, "\r", "\n")) {
 		if line = strings.TrimSpace(line); line != "" && line != "---" && line[0] != '#' {
 			return true
 		}

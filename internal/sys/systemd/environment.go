@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // Environment is the content of a systemd EnvironmentFile. It preserves the text of comments and of
@@ -46,7 +47,7 @@ func parseEnvironment(text string) (env Environment, exported []string) {
 		}
 		var line string
 		line, text, _ = strings.Cut(text, "\n")
-		if variables, err := ParseDotenv([]byte(line)); err == nil && len(variables) > 0 {
+		if variables, err := ParseDotenv(line); err == nil && len(variables) > 0 && utf8.ValidString(line) {
 			exported = append(exported, variables...)
 		} else {
 			env.entries = append(env.entries, entry{text: strings.TrimSpace(line)})

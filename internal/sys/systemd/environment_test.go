@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// ParseDotenv handles various quoting styles, encodings and line endings. The variables survive a round trip
+// ParseDotenv handles various quoting styles and line endings. The variables survive a round trip
 // through systemd's format.
 func TestDotenv(t *testing.T) {
 	for text, want := range map[string][]string{
@@ -14,7 +14,8 @@ func TestDotenv(t *testing.T) {
 		"A=1\nB=x=y": {"A=1", "B=x=y"},
 		"\ufeffexport A=1\r\n\r\n# c\r\n B = 2 \r": {"A=1", "B=2"},
 		"A=1\rB=2\r":                               {"A=1", "B=2"},
-		"\xff\xfeA\x00=\x00\xe9\x00\r\x00\n\x00":   {"A=é"},
+		`A="a\r\n\tb\\r\r"`:                        {"A=a\r\n\tb\\r\r"},
+		`A='C:\r\t'` + "\n" + `B=C:\r\t`:           {`A=C:\r\t`, `B=C:\r\t`},
 		"#!/bin/sh\nset -a\nexport\tA=\"a b\" # c": {"A=a b"},
 		"A=a#b # c\nB= # c\nC=#d\nexport=1":        {"A=a#b", "B=", "C=#d", "export=1"},
 		`A='${B} \n "x"'`:                          {`A=${B} \n "x"`},
@@ -23,7 +24,7 @@ func TestDotenv(t *testing.T) {
 		"A=/srv\nB=${A}/x\nC=\"$A\"\nD=k$z9$(!":    {"A=/srv", "B=/srv/x", "C=/srv", "D=k$z9$(!"},
 		"A=' x '\u00a0\nB=y\u00a0":                 {"A= x ", "B=y"},
 	} {
-		got, err := ParseDotenv([]byte(text))
+		got, err := ParseDotenv(text)
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q: %q, %v; want %q", text, got, err, want)
 		}
@@ -48,9 +49,8 @@ func TestDotenvErrors(t *testing.T) {
 		"PATH=$PATH:hunter": "line 2: the value refers to a variable",
 		"KEY=$(hunter2)":    "line 2: command substitution",
 		"KEY=hunter2\\\nx":  "line 2: the value ends with a backslash",
-		"KEY=hunter2\xe9":   "not UTF-8",
 	} {
-		_, err := ParseDotenv([]byte("A=1\r\n" + line))
+		_, err := ParseDotenv("A=1\r\n" + line)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter") {
 			t.Errorf("%q: %v; want %q", line, err, want)
 		}
@@ -84,7 +84,7 @@ func TestOnlyNewFilesRejectLinesOfAUnit(t *testing.T) {
 		`EnvironmentFile=-/etc/default/app`: true,
 		`Environment=production`:            false, `MyEnvironment=A=b`: false, "A='\nEnvironment=B=c'": false,
 	} {
-		text := []byte("FIRST=1\n" + line)
+		text := "FIRST=1\n" + line
 		if _, err := ParseDotenv(text); err != nil {
 			t.Errorf("an installed file with %s does not load: %v", line, err)
 		}
@@ -93,6 +93,21 @@ func TestOnlyNewFilesRejectLinesOfAUnit(t *testing.T) {
 			t.Errorf("%s: ParseNewDotenv() = %v, want an error: %t", line, err, wantRejected)
 		} else if rejected && (!strings.HasPrefix(err.Error(), "line 2:") || strings.Contains(err.Error(), "secret")) {
 			t.Errorf("%s: the error %q must give the line's number, but not its text", line, err)
+		}
+	}
+}
+
+func TestDotenvLimitsExpansions(t *testing.T) {
+	kilobyte := "A=" + strings.Repeat("x", 1024) + "\n"
+	for name, c := range map[string]struct{ text, wantErr string }{
+		"at the limit":     {kilobyte + "B=" + strings.Repeat("$A", 1024), ""},
+		"one long value":   {kilobyte + "B=" + strings.Repeat("$A", 1025), "line 2: references"},
+		"many values":      {kilobyte + strings.Repeat("B=$A\n", 1025), "line 1026: references"},
+		"repeated doubles": {kilobyte + strings.Repeat("A=$A$A\n", 12), "line 11: references"},
+	} {
+		_, err := ParseDotenv(c.text)
+		if (err != nil) != (c.wantErr != "") || err != nil && !strings.HasPrefix(err.Error(), c.wantErr) {
+			t.Errorf("%s: ParseDotenv() = %v, want %q", name, err, c.wantErr)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/pty"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // servicePath is the PATH that systemd gives a service.
@@ -76,10 +78,14 @@ func (a *app) installedApplication() (application, error) {
 // readDotenvAs reads a .env file with a user's permissions. That user may be able to replace the file with a link to one of
 // root's.
 func readDotenvAs(ctx context.Context, user systemd.User, path string) ([]string, error) {
-	text, err := user.Output(user.Command(ctx, "head", "-c", strconv.Itoa(maxConfigFile), "--", path))
+	data, err := user.Output(user.Command(ctx, "head", "-c", strconv.Itoa(maxConfigFile+1), "--", path))
 	if failure, ok := errors.AsType[*exec.ExitError](err); ok {
 		return nil, errors.New(strings.TrimSpace(string(failure.Stderr)))
 	} else if err != nil {
+		return nil, err
+	}
+	text, err := textfile.ReadAll(bytes.NewReader(data), "the file", maxConfigFile)
+	if err != nil {
 		return nil, err
 	}
 	return systemd.ParseDotenv(text)

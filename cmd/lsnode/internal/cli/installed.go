@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/setup"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -47,7 +48,7 @@ func (a *app) installedKey(variables []string, key string) []string {
 	if a.installed.config == "" {
 		return nil
 	}
-	body, err := readConfigFile(a.installed.config)
+	body, err := textfile.Read(a.installed.config, maxConfigFile)
 	if err != nil {
 		return nil
 	}
@@ -138,7 +139,7 @@ func replaceVariables(kind storeurl.Kind, entries []string) {
 // installedEnvironment returns the environment variables of the installed systemd service as NAME=VALUE
 // entries. It returns nil if their file is missing or unreadable.
 func (a *app) installedEnvironment() []string {
-	text, err := readConfigFile(a.installed.environment)
+	text, err := os.ReadFile(a.installed.environment) // systemd does not decode the file either
 	if err != nil {
 		return nil
 	}

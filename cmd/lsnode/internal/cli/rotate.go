@@ -3,10 +3,10 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -72,11 +72,11 @@ func (c *tokenRotateCmd) newToken(a *app) (string, error) {
 	if a.in == nil {
 		return "", usagef("--new-token-file -: there is no standard input")
 	}
-	text, err := io.ReadAll(io.LimitReader(a.in, maxTokenText))
+	text, err := textfile.ReadAll(a.in, "standard input", maxTokenText)
 	if err != nil {
 		return "", fmt.Errorf("read new token: %w", err)
 	}
-	token := strings.TrimSpace(string(text))
+	token := strings.TrimSpace(text)
 	if token == "" {
 		return "", usagef("--new-token-file -: standard input has no token")
 	}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -15,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // maxConfigFile is the maximum size in bytes of a configuration file or a file of environment variables.
@@ -76,28 +75,12 @@ func (s *settings) load(args []string, model *kong.Application) error {
 	if s.path == "" {
 		return nil
 	}
-	body, err := readConfigFile(s.path)
+	body, err := textfile.Read(s.path, maxConfigFile)
 	if err != nil {
-		return err
+		return fmt.Errorf("read configuration: %w", err)
 	}
 	s.file, err = parseFile(s.path, body, flagNames(model), s.environ, s.skip...)
 	return err
-}
-
-// readConfigFile returns the contents of a configuration file of at most maxConfigFile bytes.
-func readConfigFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("read configuration: %w", err)
-	}
-	body, err := io.ReadAll(io.LimitReader(f, maxConfigFile+1))
-	if err := errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("read configuration %s: %w", path, err)
-	}
-	if len(body) > maxConfigFile {
-		return nil, fmt.Errorf("read configuration %s: it is larger than %d bytes", path, maxConfigFile)
-	}
-	return body, nil
 }
 
 // configPath scans args for the value of --config. The flag parser cannot do this, because the
@@ -133,7 +116,7 @@ func flagNames(model *kong.Application) []string {
 // parseFile parses a YAML mapping from keys to scalars or lists of scalars, and replaces ${NAME} in each
 // value with that variable from environ. An error about a key or value includes the path and the line number.
 // Keys on the lines in skip are ignored.
-func parseFile(path string, body []byte, known, environ []string, skip ...int) (map[string]fileValue, error) {
+func parseFile(path, body string, known, environ []string, skip ...int) (map[string]fileValue, error) {
 	root, err := parseMapping(path, body)
 	if err != nil {
 		return nil, err
@@ -162,12 +145,12 @@ func parseFile(path string, body []byte, known, environ []string, skip ...int) (
 }
 
 // parseMapping returns the top-level mapping of a YAML file. It is empty if the file has only comments.
-func parseMapping(path string, body []byte) (*yaml.Node, error) {
-	if !systemd.HasSettings(string(body)) {
+func parseMapping(path, body string) (*yaml.Node, error) {
+	if !systemd.HasSettings(body) {
 		return new(yaml.Node), nil
 	}
 	var doc yaml.Node
-	if err := yaml.Load(body, &doc); err != nil {
+	if err := yaml.Load([]byte(body), &doc); err != nil {
 		return nil, fmt.Errorf("parse %s: %w", path, err)
 	}
 	root := &doc

@@ -5,7 +5,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"reflect"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/setup"
 	"github.com/lsnode/lsnode/internal/core/traits"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -139,7 +139,7 @@ func (a *app) setupCLI(flags []string) setup.CLI {
 	return setup.CLI{
 		Flags: flags, EnvName: envName, Ready: checkReady, Out: a.out, Messagef: a.messagef, Printable: printableError,
 		Parse: func(text string, environ []string) (map[string][]string, error) {
-			file, err := parseFile(setup.ConfigFile, []byte(text), flags, environ)
+			file, err := parseFile(setup.ConfigFile, text, flags, environ)
 			values := map[string][]string{}
 			for key, v := range file {
 				values[key] = v.values
@@ -278,21 +278,14 @@ func (c *setupCmd) loadSecrets(a *app, r *setup.Request) (err error) {
 	if r.Token, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err
 	}
-	in := a.in
-	if c.Env != "-" {
-		f, err := os.Open(c.Env)
-		if err != nil {
-			return fmt.Errorf("read the --env file: %w", err)
-		}
-		defer f.Close() // The file is only read, so a Close error does not matter.
-		in = f
+	var text string
+	if c.Env == "-" {
+		text, err = textfile.ReadAll(a.in, "standard input", maxConfigFile)
+	} else {
+		text, err = textfile.Read(c.Env, maxConfigFile)
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxConfigFile+1))
 	if err != nil {
 		return fmt.Errorf("read the --env file: %w", err)
-	}
-	if len(text) > maxConfigFile {
-		return fmt.Errorf("read the --env file: it is larger than %d bytes", maxConfigFile)
 	}
 	variables, err := systemd.ParseNewDotenv(text)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/internal/sys/ownedfile"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -112,10 +113,15 @@ func Open(root string, cli CLI) (*Service, error) {
 		return string(text)
 	}
 	read := func(path string) string { return optional(os.ReadFile(path)) }
+	// Only lsnode reads these files, so they may have a byte order mark.
+	readText := func(path string) string {
+		text, err := textfile.Read(path, maxSiteFile)
+		return optional([]byte(text), err)
+	}
 	paths := read(h.path(servicePaths))
 	in := installation{
 		environmentFile: read(h.path(EnvironmentFile)),
-		previous:        read(h.path(servicePrevious)),
+		previous:        readText(h.path(servicePrevious)),
 		user:            systemd.UserOf(read(h.path(serviceUser))),
 		writable:        systemd.ExtraOf(paths),
 		sandbox:         installedChoice(systemd.ChoiceOf(paths), pathExists(h.path(servicePlain))),
@@ -125,7 +131,7 @@ func Open(root string, cli CLI) (*Service, error) {
 		in.previousEnv = cmp.Or(read(h.path(servicePreviousEnv)), in.environmentFile)
 	}
 	var parseErr, clusterErr error
-	in.settings, parseErr = cli.parseSettings(read(h.path(ConfigFile)), in.environmentFile)
+	in.settings, parseErr = cli.parseSettings(readText(h.path(ConfigFile)), in.environmentFile)
 	in.fresh = in.settings.storedValue("token-file") == ""
 	dataDir := h.dataDirOf(in.settings)
 	in.cluster, clusterErr = identity.ClusterOf(dataDir)
@@ -135,7 +141,7 @@ func Open(root string, cli CLI) (*Service, error) {
 		// rotations. The copy in /etc/lsnode may be outdated.
 		in.token = strings.TrimSpace(optional(ownedfile.Read(dataDir, api.TokenFile)))
 	} else {
-		in.token = strings.TrimSpace(read(h.path(serviceToken)))
+		in.token = strings.TrimSpace(readText(h.path(serviceToken)))
 	}
 	return &Service{host: h, installed: in}, errors.Join(append(errs, parseErr, clusterErr)...)
 }

@@ -152,6 +152,15 @@ func TestSiteFileSurvivesAWindowsEditor(t *testing.T) {
 	testenv.Must(t, err)
 }
 
+func TestSiteFileInALegacyEncodingIsRejected(t *testing.T) {
+	h := newMember(t, "exec: serve\n")
+	h.write(EnvironmentFile, "PASSWORD=grün-4711\n", 0o600)
+	h.export()
+	h.write("/site.json", strings.ReplaceAll(h.read("/site.json"), "ü", "\xfc"), 0o600)
+	err := newTestHost(t).open().Configure(t.Context(), Request{Inherit: h.sitePath()})
+	expectText(t, err, h.sitePath()+" is not UTF-8", "!4711")
+}
+
 func TestSiteFileIsIntroducedBeforeARefusal(t *testing.T) {
 	source := newMember(t, "db: [app=/srv/app.db]\narchive: file:///a\narchive-recipient: age1x\narchive-identity: /no/key\nexec: serve hunter22\n")
 	source.write(EnvironmentFile, "PASSWORD=hunter22\n", 0o600)

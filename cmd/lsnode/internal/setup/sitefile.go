@@ -7,13 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/core/traits"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 const (
@@ -61,16 +60,11 @@ var (
 
 // readExport returns either a site file or the unversioned settings of deploy/hosts.sh.
 func readExport(path string) (*siteFile, *sharedSettings, error) {
-	f, err := os.Open(path)
+	text, err := textfile.Read(path, maxSiteFile)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxSiteFile))
-	if err != nil {
-		return nil, nil, err
-	}
-	data = bytes.TrimPrefix(data, []byte("\uFEFF")) // Windows editors add a byte order mark
+	data := []byte(text)
 	var head struct {
 		Format int `json:"format"`
 		Config any `json:"config"`

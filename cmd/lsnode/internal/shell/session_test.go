@@ -181,7 +181,7 @@ func TestErrorsAccountForCommits(t *testing.T) {
 		"no COMMIT":          {inserts(1, 1) + "BEGIN;\n" + inserts(2, 2), "1", []string{"ended inside a transaction", "through statement 1", "line 2 was rolled back"}},
 		"dot command":        {inserts(1, 1) + ".mode csv\n" + inserts(2, 2), "1", []string{"line 2: ", ".mode is not supported", "through statement 1"}},
 		"not UTF-8":          {"BEGIN;" + inserts(1, 1) + "INSERT INTO t\nVALUES('caf\xe9');COMMIT;", "0", []string{"0xE9 on line 3", "Nothing was committed"}},
-		"unclosed quote":     {inserts(1, 1) + "SELECT '" + strings.Repeat("x", maxStatement), "1", []string{"line 2: ", "longer than 16 MiB"}},
+		"unclosed quote":     {inserts(1, 1) + "SELECT '" + strings.Repeat("x", MaxStatement), "1", []string{"line 2: ", "longer than 16 MiB"}},
 		"CR line endings":    {"-- load\rINSERT INTO t VALUES(1);\r", "0", []string{"CR line endings"}},
 		"database file":      {"SQLite format 3\x00", "0", []string{"database file"}},
 	} {
@@ -297,19 +297,38 @@ func TestUTF16(t *testing.T) {
 	}
 	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
 		n := startNode(t, "CREATE TABLE t(v)")
-		for _, mark := range []string{"", "\ufeff"} {
-			if _, err := n.run(Config{}, string(encode(order, mark+"INSERT INTO t VALUES('é😀\ufffd');\r\n"))); err != nil {
-				t.Error(err)
-			}
+		const insert = "INSERT INTO t VALUES('é😀\ufffd');\r\n"
+		if _, err := n.run(Config{}, string(encode(order, "\ufeff"+insert))); err != nil {
+			t.Error(err)
 		}
+		_, err := n.run(Config{}, string(encode(order, insert)))
+		wantError(t, err, "UTF-16 without a byte order mark")
 		// Append malformed UTF-16 (an odd byte or an unpaired surrogate) to a valid DELETE statement. The
 		// DELETE must not run.
-		cut := encode(order, "DELETE FROM t ")
+		cut := encode(order, "\ufeffDELETE FROM t ")
 		for _, damaged := range []string{string(cut) + "W", string(order.AppendUint16(cut, 0xd800)) + string(encode(order, ";"))} {
 			_, err := n.run(Config{}, damaged)
 			wantError(t, err, "not valid UTF-16")
 		}
-		n.check("SELECT group_concat(v) FROM t", "é😀\ufffd,é😀\ufffd")
+		n.check("SELECT group_concat(v) FROM t", "é😀\ufffd")
+	}
+}
+
+func TestScriptMayHaveRawBytesInAComment(t *testing.T) {
+	n := startNode(t, "CREATE TABLE t(v)")
+	if _, err := n.run(Config{}, "\ufeff-- caf\xe9\nINSERT INTO t VALUES(CAST(x'e9' AS TEXT));"); err != nil {
+		t.Error(err)
+	}
+	n.check("SELECT hex(v) FROM t", "E9")
+}
+
+func TestTableKeepsSpacesAndJoiners(t *testing.T) {
+	const text = "山田\u3000太郎 👩\u200d💻"
+	if got, want := printable(text+"\x1b\n"), text+"??"; got != want {
+		t.Errorf("printable() = %q, want %q", got, want)
+	}
+	if got, want := printableLines(text+"\u202e\t\r\n"), text+"?\t\n"; got != want {
+		t.Errorf("printableLines() = %q, want %q", got, want)
 	}
 }
 

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
@@ -166,17 +166,18 @@ func (r *Receiver) Check() error {
 // secretPrefix is the prefix of every Standard Webhooks secret.
 const secretPrefix = "whsec_"
 
+// maxSecretFile is the maximum size in bytes of a file of secrets.
+const maxSecretFile = 1 << 20
+
 // keys returns a webhook's signing keys. It rereads the secret file on every call, so that secrets can be
 // rotated without a restart.
 func (r *Receiver) keys() (keys [][]byte, err error) {
 	text, from := r.secret, "its secret"
 	if !strings.HasPrefix(text, secretPrefix) {
 		from = "each line of " + text
-		b, err := os.ReadFile(text)
-		if err != nil {
+		if text, err = textfile.Read(text, maxSecretFile); err != nil {
 			return nil, r.bad("read its secret: " + err.Error())
 		}
-		text = string(b)
 	}
 	for line := range strings.FieldsSeq(text) {
 		encoded, ok := strings.CutPrefix(line, secretPrefix)
