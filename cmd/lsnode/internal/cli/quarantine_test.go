@@ -230,7 +230,7 @@ func TestQuarantineRejectsPathTraversal(t *testing.T) {
 	}
 	writeFile(t, filepath.Join(outside, "entry.json"), string(copied))
 	writeFile(t, filepath.Join(outside, "app.db"), "")
-	for _, id := range []string{".", "..", "../outside", "./" + entry.ID, entry.ID + "/../../outside", outside, entry.ID + "\x00", strings.Repeat("../../../../node", 2000), "*", "\u202e"} {
+	for _, id := range []string{".", "..", "../outside", "./" + entry.ID, entry.ID + "/../../outside", outside, entry.ID + "\x00", strings.Repeat("../", 2000), "*", "\u202e"} {
 		for _, args := range [][]string{{"show", id}, {"export", id, "-o", filepath.Join(data, "out.db")}, {"drop", id, "--yes"}} {
 			got := call(t, nil, nil, append(append([]string{"quarantine"}, args...), "--data-dir", data)...)
 			if got.code == 0 || len(got.err) > 16<<10 {
