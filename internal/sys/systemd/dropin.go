@@ -26,14 +26,22 @@ type DropIns []Directive
 // singleValued lists the keys of [UserDropIn] and [Sandbox] for which only the last assignment counts.
 var singleValued = []string{"User", "Group", "ProtectHome", "ProtectSystem", "MemoryDenyWriteExecute"}
 
-// ReadDropIns reads the drop-ins in dir. It skips unreadable files.
-func ReadDropIns(dir string) (all DropIns) {
+// DropInNames returns the names of the drop-ins in dir, sorted. That includes drop-ins without a section [Service].
+func DropInNames(dir string) (names []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == ".conf" && !strings.HasPrefix(e.Name(), ".") {
-			text, _ := os.ReadFile(filepath.Join(dir, e.Name()))
-			all = append(all, parseDropIn(e.Name(), string(text))...)
+			names = append(names, e.Name())
 		}
+	}
+	return names
+}
+
+// ReadDropIns reads the drop-ins in dir. It skips unreadable files.
+func ReadDropIns(dir string) (all DropIns) {
+	for _, name := range DropInNames(dir) {
+		text, _ := os.ReadFile(filepath.Join(dir, name))
+		all = append(all, parseDropIn(name, string(text))...)
 	}
 	return all
 }

@@ -97,5 +97,7 @@ func TestStrictSandboxRejectsADirectoryWithALineBreak(t *testing.T) {
 	h.write("/systemctl", "#!/bin/sh\ncase \"$*\" in *ProtectSystem*) echo strict ;; esac\n", 0o755)
 	err := h.open().Configure(t.Context(), Request{User: h.user, Writable: []string{h.root + "/a\nNice=19"}})
 	expectText(t, err, "has a line break")
-	expectText(t, h.read(servicePaths), "!Nice")
+	if pathExists(h.root + servicePaths) {
+		t.Errorf("setup has written %s", servicePaths)
+	}
 }

@@ -104,7 +104,7 @@ func TestExportOmitsKeysAndTheirVariables(t *testing.T) {
 func TestExportListsFilesToCopy(t *testing.T) {
 	h := newMember(t, "archive: sftp://store/a?key=/k/ssh\nchanges-to: ['a=https://h/#secret=/k/hook', 'b=https://h/#secret=whsec_x']\n")
 	h.write(EnvironmentFile, "LSNODE_ARCHIVE_IDENTITY=/k/age,/k/old\nAWS_CA_BUNDLE="+h.root+ConfigFile, 0o600)
-	h.write(serviceDropIns+"/override.conf", "Nice=1", 0o644)
+	h.write(serviceDropIns+"/override.conf", "[Unit]\nAfter=vpn.service", 0o644)
 	h.export()
 	expectText(t, &h.output, "/k/ssh (--archive)", "/k/hook (--changes-to)", "/k/age (--archive-identity)", "/k/old", ConfigFile,
 		"override.conf", "!user.conf", "!whsec")

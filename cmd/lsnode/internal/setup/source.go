@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/core/traits"
+	"github.com/lsnode/lsnode/internal/sys/systemd"
 )
 
 // describeSource returns the facts with which a new host can tell how it differs from this one.
@@ -25,9 +26,9 @@ func (s *Service) describeSource() siteSource {
 		}
 	}
 	generated := []string{serviceUser, servicePaths, servicePlain, serviceMounts}
-	for _, d := range s.dropIns() {
-		if !slices.Contains(generated, filepath.Join(serviceDropIns, d.File)) && !slices.Contains(source.DropIns, d.File) {
-			source.DropIns = append(source.DropIns, d.File)
+	for _, name := range systemd.DropInNames(s.path(serviceDropIns)) {
+		if !slices.Contains(generated, filepath.Join(serviceDropIns, name)) {
+			source.DropIns = append(source.DropIns, name)
 		}
 	}
 	return source
