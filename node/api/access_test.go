@@ -233,7 +233,8 @@ func TestReadTokens(t *testing.T) {
 		{"empty", "\n# none\n", "has no token"},
 		{"short", "good-token-of-enough\nsecret\n", ":2: the token has 6 characters, but must have 16 to 512"},
 		{"words", secret + " " + secret, "white space"},
-		{"binary", secret + "\x00", "white space or a non-ASCII character"},
+		{"binary", secret + "\x00", "is not UTF-8 text"},
+		{"control", secret + "\x01", "white space or a non-ASCII character"},
 		{"long", strings.Repeat(secret, 100), "the token has 1900 characters"},
 		{"large", strings.Repeat(secret+"\n", maxTokenFile/len(secret)), "is larger than"},
 	} {

@@ -14,6 +14,7 @@ require (
 	github.com/pierrec/lz4/v4 v4.2.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )
 
 replace github.com/lsnode/lsnode => ../..
