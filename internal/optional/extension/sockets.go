@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"os"
 	"sync"
 	"time"
 
@@ -73,7 +74,7 @@ func (a *Sockets) Run(ctx context.Context) error {
 func (a *Sockets) RemoveAll() {
 	for _, name := range a.set.Names() {
 		if path, ok := a.set.Registry.Lookup(name); ok {
-			a.logOnce(name, Remove(path))
+			a.logOnce(name, errors.Join(Remove(path), Remove(filePath(a.set, name, path))))
 		}
 	}
 }
@@ -82,10 +83,19 @@ func (a *Sockets) RemoveAll() {
 // that are no longer replicated.
 func (a *Sockets) Reconcile(ctx context.Context) {
 	known := map[string]bool{}
+	if a.round == 0 {
+		removeStaleRecords(a.set)
+	}
 	a.round++
 	for i, name := range a.set.Names() {
 		known[name] = true
 		s := a.open[name]
+		if s != nil && a.linkChanged(name, s) {
+			// The former file keeps its socket, so that its commits fail until "lsnode release".
+			s.cancel()
+			delete(a.open, name)
+			s = nil
+		}
 		if s != nil && s.fileExists && (i+a.round)%permissionRounds != 0 {
 			continue
 		}
@@ -93,8 +103,9 @@ func (a *Sockets) Reconcile(ctx context.Context) {
 		if err != nil || d.CheckVolume() != nil {
 			continue // The goroutine that replicates this database reports the error.
 		}
+		path := filePath(a.set, name, d.Path)
 		if s == nil {
-			s, err = a.listen(ctx, name, d.Path)
+			s, err = a.listen(ctx, name, path)
 		}
 		if err == nil {
 			s.fileExists, err = s.SyncPermissions()
@@ -105,7 +116,7 @@ func (a *Sockets) Reconcile(ctx context.Context) {
 			// wait for commits.
 			s.cancel()
 			delete(a.open, name)
-			_, err = a.listen(ctx, name, d.Path)
+			_, err = a.listen(ctx, name, path)
 		}
 		a.logOnce(name, err)
 	}
@@ -117,6 +128,16 @@ func (a *Sockets) Reconcile(ctx context.Context) {
 		delete(a.open, name)
 		a.logOnce(name, s.Remove())
 	}
+}
+
+// linkChanged reports whether a database's path now leads to another existing file than the one beside its socket.
+func (a *Sockets) linkChanged(name string, s *socket) bool {
+	path, _ := a.set.Registry.Lookup(name)
+	if path = filePath(a.set, name, path); path == s.path {
+		return false
+	}
+	_, err := os.Stat(path)
+	return err == nil
 }
 
 func (a *Sockets) listen(ctx context.Context, name, path string) (*socket, error) {

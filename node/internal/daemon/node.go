@@ -23,6 +23,7 @@ import (
 	"github.com/lsnode/lsnode/internal/optional/app/hook"
 	"github.com/lsnode/lsnode/internal/optional/app/once"
 	"github.com/lsnode/lsnode/internal/optional/cdc"
+	"github.com/lsnode/lsnode/internal/optional/extension"
 	"github.com/lsnode/lsnode/internal/optional/sql"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node/internal/connectivity"
@@ -39,6 +40,7 @@ type Node struct {
 	databases  *catalog.Set
 	fileOwners catalog.FileOwners
 	strays     *stray.Tracker
+	unserved   *extension.Unserved // nil with --extension
 	disks      *disk.Disks
 	metrics    *metrics.Metrics
 	heartbeats *replication.Heartbeats

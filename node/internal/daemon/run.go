@@ -461,6 +461,9 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 		group.Go(func() error { return sockets.Run(ctx) })
 	} else {
 		sockets.RemoveAll()
+		n.unserved = extension.NewUnserved(n.databases)
+		n.unserved.Reconcile()
+		group.Go(func() error { return n.unserved.Run(ctx) })
 	}
 	group.Go(func() error { return n.shared.Watcher.Run(ctx) })
 	group.Go(func() error { return n.housekeeping(ctx) })
@@ -528,6 +531,9 @@ func (n *Node) close() error {
 			closeDatabase = d.CloseFenced
 		}
 		errs = append(errs, d.Thaw(), closeDatabase(ctx))
+	}
+	if errors.Join(errs...) == nil { // otherwise, a former primary's file may still be writable
+		n.unserved.Remove()
 	}
 	n.shared.StaleIndexes.Close()
 	retained.CloseDeleted()

@@ -23,9 +23,7 @@ func (c *releaseCmd) Run(a *app) error {
 		err := release.Release(a.ctx, path)
 		if err == nil {
 			pathowner.Release(path)
-			// Remove the node's socket for this file, so that applications that load lsnode.so stop trying to
-			// contact the node.
-			err = extension.Remove(path)
+			err = extension.Release(path)
 		}
 		if err != nil {
 			errs = append(errs, err) // the error already names the operation and the path

@@ -175,7 +175,7 @@ static int starts_transaction(const char *sql) {
 	return strncasecmp(sql, "BEGIN", 5) == 0 || strncasecmp(sql, "SAVEPOINT", 9) == 0;
 }
 
-void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int archive, int timeout, int count, sqlite3_value **args) {
+void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int waits, int archive, int timeout, int count, sqlite3_value **args) {
 	int writes = sqlite3_libversion_number() < HAS_TXN_STATE ? !sqlite3_get_autocommit(db) : sqlite3_txn_state(db, "main") == SQLITE_TXN_WRITE;
 	const char *wrong = NULL;
 	char reply[LINE_MAX_BYTES], pragmas[SETTINGS], *value = NULL;
@@ -202,6 +202,10 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int archive, int ti
 		break;
 	case ANSWER_NOBODY:
 		alone(ctx, db, pragmas, timeout, count, args);
+		break;
+	case ANSWER_UNSERVED:
+		if (waits) sqlite3_result_error(ctx, reply, -1);
+		else alone(ctx, db, pragmas, timeout, count, args);
 		break;
 	case ANSWER_NEVER:
 		sqlite3_result_error(ctx, reply, -1);

@@ -6,6 +6,7 @@
 #include "sqlite.h"
 
 /* exec implements lsnode_exec. n is the main database's state, or NULL if that database is in memory. If
-** archive is nonzero, the commit waits for the archive as well as for a majority. */
-void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int archive, int timeout, int count, sqlite3_value **args);
+** archive is nonzero, the commit waits for the archive as well as for a majority. If the node lacks
+** --extension, the statement runs locally if waits is zero, and is rejected otherwise. */
+void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int waits, int archive, int timeout, int count, sqlite3_value **args);
 #endif

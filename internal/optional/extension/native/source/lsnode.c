@@ -26,6 +26,7 @@
 #include <string.h>
 #include <strings.h>
 #include <time.h>
+#include <unistd.h>
 
 void **lsnode_api;
 
@@ -65,7 +66,7 @@ struct connection {
 /* node_of returns the extension's state for one of the connection's databases, creating it if necessary. It
 ** returns NULL if the database has no file. If allocation fails, it returns NULL and sets *rc to SQLITE_NOMEM. */
 static struct node *node_of(struct connection *c, const char *schema, int *rc) {
-	static const char suffix[] = "-lsnode";
+	static const char suffix[] = SOCKET_SUFFIX;
 	const char *path = sqlite3_db_filename(c->db, schema);
 	*rc = SQLITE_OK;
 	if (!path || !path[0]) return NULL;
@@ -172,6 +173,13 @@ static enum waits level_of(struct connection *c, long long begun) {
 	return level_now(c);
 }
 
+/* warn_once prints the reason for ANSWER_UNSERVED, once for each connection and database. Most libraries show only
+** "warning message" for a failed commit, and this failure repeats until an operator corrects the node's flags. */
+static void warn_once(struct node *n, const char *reason) {
+	if (!n->warned) dprintf(STDERR_FILENO, "lsnode.so: commits cannot be confirmed: %s\n", reason);
+	n->warned = 1;
+}
+
 /* confirm waits until the node confirms the commit to a database. If the node does not, confirm sets
 ** c->error and returns SQLITE_WARNING. It does not wait if the durability level is NO. It also skips an
 ** unreplicated database, unless that is the main database and a level was set explicitly. */
@@ -190,6 +198,7 @@ static int confirm(struct connection *c, const char *schema) {
 	snprintf(question, sizeof question, "sync %s %lld", waits_names[waits == ARCHIVE ? ARCHIVE : MAJORITY], begun);
 	enum answer answer = node_ask(n, question, c->timeout, must, reply);
 	if (answer == ANSWER_YES || answer == ANSWER_NOBODY) return SQLITE_OK;
+	if (answer == ANSWER_UNSERVED) warn_once(n, reply);
 	doubt(n, begun);
 	doubt_others(c);
 	snprintf(c->error, sizeof c->error, "committed here, but not confirmed: %s", reply);
@@ -407,16 +416,19 @@ static enum waits waits_of(const char *name) {
 	return UNSET;
 }
 
-/* answer_of sends a request to the node and makes the response the SQL function's result. For an
-** unreplicated database the result is NULL, or an error if the must argument is nonzero. */
-static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *question, int timeout, int must) {
+/* Which databases without a socket make an SQL function fail. For the others, the function returns NULL. */
+enum fails { FAILS_NEVER, FAILS_IF_REPLICATED, FAILS_ALWAYS };
+
+/* answer_of sends a request to the node and makes the response the SQL function's result. */
+static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *question, int timeout, enum fails fails) {
 	char reply[LINE_MAX_BYTES];
 	enum answer got = n ? node_ask(n, question, timeout, 0, reply) : ANSWER_NOBODY;
-	if (got == ANSWER_NO || got == ANSWER_NEVER) {
+	int failed = got == ANSWER_NO || got == ANSWER_NEVER;
+	if (failed || (got == ANSWER_UNSERVED && fails != FAILS_NEVER)) {
 		sqlite3_result_error(ctx, reply, -1);
-	} else if (got == ANSWER_NOBODY && must) {
+	} else if (got == ANSWER_NOBODY && fails == FAILS_ALWAYS) {
 		sqlite3_result_error(ctx, "no lsnode node has ever run for this database", -1);
-	} else if (got == ANSWER_NOBODY || !reply[0]) {
+	} else if (got != ANSWER_YES || !reply[0]) {
 		sqlite3_result_null(ctx);
 	} else {
 		sqlite3_result_text(ctx, reply, -1, SQLITE_TRANSIENT);
@@ -425,29 +437,29 @@ static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *q
 }
 
 /* answer sends a request about the main database to the node and sets the SQL function's result. */
-static void answer(sqlite3_context *ctx, struct connection *c, const char *question, int timeout, int must) {
+static void answer(sqlite3_context *ctx, struct connection *c, const char *question, int timeout, enum fails fails) {
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
-	if (rc == SQLITE_OK) answer_of(ctx, n, question, timeout, must);
+	if (rc == SQLITE_OK) answer_of(ctx, n, question, timeout, fails);
 	else sqlite3_result_error_code(ctx, rc);
 }
 
 static void role_function(sqlite3_context *ctx, int count, sqlite3_value **args) {
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
-	answer(ctx, c, "role", c->timeout, 0);
+	answer(ctx, c, "role", c->timeout, FAILS_NEVER);
 }
 
 static void primary_function(sqlite3_context *ctx, int count, sqlite3_value **args) {
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
-	answer(ctx, c, "primary", c->timeout, 0);
+	answer(ctx, c, "primary", c->timeout, FAILS_NEVER);
 }
 
 static void bookmark_function(sqlite3_context *ctx, int count, sqlite3_value **args) {
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
-	answer(ctx, c, "bookmark", c->timeout, 0);
+	answer(ctx, c, "bookmark", c->timeout, FAILS_NEVER);
 }
 
 /* sync_one waits until the commits to one database are durable, and returns 1 if they are. On failure it sets
@@ -455,7 +467,7 @@ static void bookmark_function(sqlite3_context *ctx, int count, sqlite3_value **a
 static int sync_one(sqlite3_context *ctx, struct connection *c, struct node *n, int must) {
 	char question[64];
 	snprintf(question, sizeof question, "sync %s %lld", waits_names[c->waits == ARCHIVE ? ARCHIVE : MAJORITY], n && n->doubted ? n->doubted : now());
-	enum answer got = answer_of(ctx, n, question, c->timeout, must);
+	enum answer got = answer_of(ctx, n, question, c->timeout, must ? FAILS_ALWAYS : FAILS_IF_REPLICATED);
 	if (n && (got == ANSWER_YES || got == ANSWER_NOBODY)) n->doubted = 0;
 	if (got == ANSWER_NEVER) c->hopeless = 1; /* the error repeats until the next commit, which clears this flag */
 	return got == ANSWER_YES || (got == ANSWER_NOBODY && !must);
@@ -491,7 +503,7 @@ static void wait_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 		return;
 	}
 	snprintf(question, sizeof question, "wait %s", bookmark);
-	answer(ctx, c, question, timeout, 1);
+	answer(ctx, c, question, timeout, FAILS_ALWAYS);
 }
 
 /* waits_argument parses a durability level. If it is invalid, the function sets an SQL error and returns
@@ -550,7 +562,7 @@ static void exec_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
 	c->busy = 1; /* hide from the trace callback the queries that read the connection's settings */
-	if (rc == SQLITE_OK) exec(ctx, c->db, n, c->waits == ARCHIVE, c->timeout, count, args);
+	if (rc == SQLITE_OK) exec(ctx, c->db, n, c->waits != NO, c->waits == ARCHIVE, c->timeout, count, args);
 	else sqlite3_result_error_code(ctx, rc);
 	c->busy = 0;
 }

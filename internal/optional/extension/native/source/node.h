@@ -12,12 +12,16 @@
 /* Maximum length of a line, including the newline. */
 #define LINE_MAX_BYTES 1024
 
+/* SOCKET_SUFFIX is appended to a database's path to form its socket's path. */
+#define SOCKET_SUFFIX "-lsnode"
+
 /* The state for one database file of a connection. */
 struct node {
 	struct node *next;
 	int fd;            /* socket connected to the node, or -1 */
 	int pid;           /* process that opened fd, to detect a fork */
 	int seen;          /* connecting to the socket has succeeded before, so the database is replicated */
+	int warned;        /* standard error has been told that the database's node lacks --extension */
 	int wal;           /* the database is known to be in WAL mode */
 	int mark;          /* the enum mark that reopen_mark last returned for the database */
 	int writing;       /* the write that is being reset has a write transaction on the database */
@@ -27,22 +31,23 @@ struct node {
 };
 
 /* The outcome of a request. YES is success and NO is failure. NEVER means that the outcome can never be
-** known. NOBODY means that there is no socket, so the database is not replicated. */
-enum answer { ANSWER_YES, ANSWER_NO, ANSWER_NEVER, ANSWER_NOBODY };
+** known. NOBODY means that there is no socket, so the database is not replicated. UNSERVED means that there is
+** no socket because the database's node lacks --extension; the reply says so. */
+enum answer { ANSWER_YES, ANSWER_NO, ANSWER_NEVER, ANSWER_NOBODY, ANSWER_UNSERVED };
 
 /*
 ** node_ask sends a request and waits for the response. timeout is in milliseconds and is appended to the
 ** request line. The reply buffer must hold LINE_MAX_BYTES and receives the result or the error message. An
 ** unreachable node is retried until the timeout, unless the error is permanent, such as a denied permission.
 ** If the socket does not exist and was never connected to, node_ask returns ANSWER_NOBODY immediately. A
-** nonzero must argument makes it retry in that case too.
+** nonzero must argument makes it retry in that case too. ANSWER_UNSERVED is always immediate.
 */
 enum answer node_ask(struct node *n, const char *question, int timeout, int must, char *reply);
 
 /*
 ** node_exec asks the node to run the statement and arguments encoded in message. The request is sent at
 ** most once, and ANSWER_NEVER means that it may have run. After ANSWER_YES, *value holds *size bytes, which
-** the caller must free with sqlite3_free. After ANSWER_NO or ANSWER_NEVER, reply holds the reason.
+** the caller must free with sqlite3_free. After ANSWER_NO, ANSWER_NEVER or ANSWER_UNSERVED, reply holds the reason.
 */
 enum answer node_exec(struct node *n, const char *message, size_t length, int timeout, char *reply, char **value, size_t *size);
 
