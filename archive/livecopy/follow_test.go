@@ -127,6 +127,13 @@ func TestFollowPageSize(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)
 	f.waitForNewest(w)
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		info, err := os.Stat(path + suffix)
+		testenv.Must(t, err)
+		if info.Mode() != 0o600 {
+			t.Errorf("the new replica's %s has mode %v, want 0600", info.Name(), info.Mode())
+		}
+	}
 	testenv.Must(t, os.Chmod(path, 0o640))
 	old := reader(t, path)
 	defer old.Close()

@@ -112,7 +112,7 @@ func renameIntoPlace(f *os.File, path string, force bool) (placed bool, err erro
 		return false, err
 	}
 	defer func() { err = errors.Join(err, old.close()) }()
-	model, err := fileaccess.Model(path, 0, durable.DatabaseMode())
+	model, err := fileaccess.Model(path, 0, fileaccess.PrivateMode)
 	if err != nil {
 		return false, err
 	}

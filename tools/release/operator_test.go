@@ -232,7 +232,6 @@ func (o *operator) recoverWithOneHost() {
 // loseAllHosts returns the new host that replaces them.
 func (o *operator) loseAllHosts() *host {
 	o.discard(o.hosts...)
-	o.mode |= 0o640 // the archive records no mode, so the unit's umask applies
 	return o.provision(currentPackage)
 }
 

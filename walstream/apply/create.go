@@ -44,7 +44,7 @@ type CreateOptions struct {
 	FileMode  os.FileMode
 	FileGroup int
 	// DefaultMode is the new file's mode if FileMode is 0 and no file is replaced. If DefaultMode is 0 too,
-	// the mode is 0644, restricted by the umask.
+	// the mode is [fileaccess.PrivateMode].
 	DefaultMode os.FileMode
 	// Table, if not nil, is reset and then filled with the new replica's page checksums and position.
 	Table *pagesum.Table
@@ -245,7 +245,7 @@ func sameDevice(one, other string) bool {
 
 // setNewOwner sets the owner, group and mode of a newly built replica.
 func setNewOwner(f *os.File, path string, o CreateOptions) error {
-	model, err := fileaccess.Model(path, o.FileMode, cmp.Or(o.DefaultMode, durable.DatabaseMode()))
+	model, err := fileaccess.Model(path, o.FileMode, cmp.Or(o.DefaultMode, fileaccess.PrivateMode))
 	if err != nil {
 		return err
 	}

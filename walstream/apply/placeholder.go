@@ -18,7 +18,7 @@ import (
 // CreatePlaceholder creates a placeholder at the path of a future replica: an empty database that SQLite
 // treats as read-only. Without it, an application that starts early would create its own database there.
 // CreatePlaceholder does nothing if the path, its -wal file or its -journal file already exists. [Create]
-// replaces the placeholder with the replica. A mode of 0 selects [durable.DatabaseMode].
+// replaces the placeholder with the replica. A mode of 0 makes it private.
 func CreatePlaceholder(path string, mode os.FileMode) error {
 	return createPlaceholder(path, func(f *os.File) error { return setNewOwner(f, path, CreateOptions{DefaultMode: mode}) })
 }

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// A new replica honors the umask unless a mode is configured.
+// A new replica is private, whatever the umask, unless a mode is configured.
 func TestNewReplicaMode(t *testing.T) {
 	dir := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0o027))
-	for want, o := range map[os.FileMode]CreateOptions{0o640: {}, 0o644: {DefaultMode: 0o644}, 0o660: {FileMode: 0o660}} {
+	for want, o := range map[os.FileMode]CreateOptions{0o600: {}, 0o644: {DefaultMode: 0o644}, 0o660: {FileMode: 0o660}} {
 		f, err := os.CreateTemp(dir, "")
 		if err != nil {
 			t.Fatal(err)

@@ -19,6 +19,7 @@ func TestRecreatedFileIsNoMoreOpenThanAnyKnownOriginal(t *testing.T) {
 			t.Errorf("%s: got mode %o, want at most %o: %v", evidence, got.FileMode, mode, err)
 		}
 	}
+	want("no original, as in a recovery", 0o600)
 	dbtest.CreateTable(t, s.path)
 	testenv.Must(t, os.Chmod(s.path, 0o640))
 	want("the file", 0o640)

@@ -13,18 +13,21 @@ import (
 // DefaultMode is the mode that SQLite requests for a new database.
 const DefaultMode = 0o644
 
+// PrivateMode is the mode of a new file whose original's mode is unknown. That applies to every restore, because the archive
+// records no mode.
+const PrivateMode = 0o600
+
 // Facts holds the inputs of [Facts.Mode]. A zero mode is unknown or absent.
 type Facts struct {
 	Configured fs.FileMode // --file-mode
 	Group      bool        // --file-group is set
 	Existing   fs.FileMode // of the file that is replaced or reused
 	Original   fs.FileMode // of the database on another host, or of this host's lost file
-	Masked     fs.FileMode // DefaultMode less the umask
 }
 
 // Mode returns the file's permissions.
 func (f Facts) Mode() fs.FileMode {
-	allowed := 0o700 | cmp.Or(f.Original, f.Existing, f.Masked)
+	allowed := 0o700 | cmp.Or(f.Original, f.Existing, PrivateMode)
 	if f.Group { // The operator has chosen this group, so the original's group does not limit it.
 		allowed |= 0o070
 	}

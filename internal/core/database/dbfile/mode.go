@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/internal/sys/fileaccess"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -27,7 +26,7 @@ type Modes struct {
 
 // CreateOptions returns the mode and group for a new replica. The call may query other nodes.
 func (m *Modes) CreateOptions(ctx context.Context) (_ apply.CreateOptions, err error) {
-	f := fileaccess.Facts{Configured: m.node.FileMode, Group: m.node.FileGroup != 0, Masked: durable.DatabaseMode()}
+	f := fileaccess.Facts{Configured: m.node.FileMode, Group: m.node.FileGroup != 0}
 	if m.node.FileMode == 0 && m.node.OriginalMode != nil {
 		f.Original, err = m.node.OriginalMode(ctx, m.name)
 	}
@@ -99,7 +98,7 @@ func (m *Modes) atOpen() os.FileMode {
 func (m *Modes) path() string { return filepath.Join(m.at.Dir, "mode") }
 
 // remember stores the open file's mode, because the archive does not. It neither syncs nor reports a failure: without
-// the record, the umask applies.
+// the record, a restored file is private.
 func (m *Modes) remember(db *sqlitedb.DB) {
 	if info, err := db.Main().Stat(); err == nil && info.Mode().Perm() != m.remembered() {
 		_ = os.WriteFile(m.path(), strconv.AppendUint(nil, uint64(info.Mode().Perm()), 8), 0o600)

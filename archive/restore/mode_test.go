@@ -14,15 +14,15 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A newly restored file honors the umask.
-func TestFileHonorsUmask(t *testing.T) {
+// The archive does not record whether the original was private.
+func TestNewFileIsPrivateWhateverTheUmask(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
 	plan, err := restore.NewSource(st, "app").Plan(t.Context(), restore.Target{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for mask, want := range map[int]fs.FileMode{0o077: 0o600, 0o027: 0o640, 0: 0o644} {
+	for mask, want := range map[int]fs.FileMode{0o077: 0o600, 0o022: 0o600, 0: 0o600} {
 		path, old := filepath.Join(t.TempDir(), "db"), syscall.Umask(mask)
 		_, err := restore.File(t.Context(), st, plan, path, restore.FileOptions{})
 		syscall.Umask(old)
