@@ -97,10 +97,10 @@ func NewSupervisor(r *role.Roles, env []string, onSettings func()) *Supervisor {
 	p := programOf(*a.Config, env)
 	a.worker.child = child.New(child.Config{Name: "job worker", Command: a.Config.ExecPrimary, Dir: p.Dir, Env: p.Env,
 		Supervise: true, NoForward: true, Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.JobWorker,
-		Recycles: true, Worker: true, Logger: a.Shared.Logger})
+		Recycles: true, Worker: true, DataDir: a.Config.DataDir, Logger: a.Shared.Logger})
 	if a.Config.Exec != "" {
 		a.child = child.New(child.Config{Command: p.Command, Dir: p.Dir, Env: p.Env, Supervise: a.Config.ExecSupervise,
-			Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.Group, Logger: a.Shared.Logger})
+			Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.Group, DataDir: a.Config.DataDir, Logger: a.Shared.Logger})
 		a.started = make(chan struct{})
 	}
 	if err := a.origins.load(a.Config.DataDir); err != nil {

@@ -21,7 +21,7 @@ func (n *Node) openHooks() (err error) {
 		Commands: map[hook.Kind]string{hook.Promote: h.OnPromote, hook.Demote: h.OnDemote,
 			hook.PrimaryChange: h.OnPrimaryChange},
 		Timeout: h.Timeout, TimeLeft: n.handover.HookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"),
-		Ended: n.hookEnded, Logger: n.log,
+		DataDir: n.cfg.DataDir, Ended: n.hookEnded, Logger: n.log,
 	}, n.hookEvent(hook.Demote, "", 0))
 	return err
 }

@@ -42,7 +42,12 @@ type localFlags struct {
 // AfterApply is a kong hook that makes --data-dir default to the directory of the node installed on this host.
 // The hook does nothing if the user passed a data directory, an HTTP address or the cluster token. The default
 // also requires a readable endpoint file in that directory, or a node that is starting there.
+//
+// It also lets a token override LSNODE_TOKEN_FILE, which a node sets for its application without being asked.
 func (f *localFlags) AfterApply(a *app) error {
+	if f.Token != "" && f.TokenFile == a.settings.env(envName("token-file")) {
+		f.TokenFile = ""
+	}
 	if f.DataDir != "" || f.HTTP != "" || f.Token != "" || f.TokenFile != "" {
 		return nil
 	}

@@ -255,7 +255,7 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 // cannot be started.
 func (o *onceRun) start(client *api.Client, step api.OnceStep, hangUp func()) (*command, error) {
 	attempt := step.Attempt
-	r, err := startCommand(o.cmd.Command, o.app)
+	r, err := startCommand(o.cmd.Command, o.cmd.environment(), o.app)
 	if err != nil {
 		// Report a command that cannot be started as failed, with the shell's status for "command not found".
 		// Letting another host try is pointless, because the same command would probably fail there too.

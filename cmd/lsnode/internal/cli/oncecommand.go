@@ -7,8 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/core/tokenenv"
+	"github.com/lsnode/lsnode/node/api"
 )
 
 // commandGrace is how long a command has to exit after SIGTERM before it receives SIGKILL.
@@ -23,13 +27,26 @@ type command struct {
 	err     error         // result of onExit; valid once done is closed
 }
 
+// environment returns the variables for the user's command. If this user can read the node's token file, its path replaces
+// LSNODE_TOKEN. Otherwise, as in another container, the command's own lsnode commands need that variable.
+func (c *onceCmd) environment() []string {
+	dataDir, err := filepath.Abs(c.DataDir)
+	if err != nil || c.DataDir == "" {
+		return os.Environ()
+	}
+	if _, err := api.LocalToken(dataDir); err != nil {
+		return os.Environ()
+	}
+	return tokenenv.ForChild(os.Environ(), nil, dataDir)
+}
+
 // startCommand starts argv as a child process, which the kernel kills if lsnode dies.
-func startCommand(argv []string, a *app) (_ *command, err error) {
+func startCommand(argv, environ []string, a *app) (_ *command, err error) {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.in, a.out, a.err
 	// Prisma's migrations would ask for exclusive access, which the node's open database rules out. The task already
 	// excludes other migrations. A value in the environment comes later, and so overrides this one.
-	cmd.Env = append([]string{"PRISMA_SCHEMA_DISABLE_ADVISORY_LOCK=1"}, os.Environ()...)
+	cmd.Env = append([]string{"PRISMA_SCHEMA_DISABLE_ADVISORY_LOCK=1"}, environ...)
 	in, ok := a.in.(*os.File)
 	// If standard input is a terminal, keep the child in our process group, because a background group cannot
 	// read from it.

@@ -28,6 +28,8 @@ type Config struct {
 
 	Dir string   // working directory; default: that of this process
 	Env []string // NAME=VALUE entries that extend or override the environment of this process
+	// DataDir is the node's data directory, whose token file replaces an inherited token; see [tokenenv.ForChild].
+	DataDir string
 	// Supervise makes the Child restart the application with back-off if it exits on its own or cannot be
 	// started.
 	Supervise bool
@@ -243,6 +245,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		state, _ := c.State()
 		end.trial = state.Trial
 	}()
+	program.dataDir = c.config.DataDir
 	p, err := start(program, output, c.config.Logger)
 	if err != nil {
 		return exit{err: err}

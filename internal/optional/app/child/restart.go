@@ -28,6 +28,8 @@ type Program struct {
 	Command string
 	Dir     string
 	Env     []string
+
+	dataDir string // from [Config.DataDir]
 }
 
 // State is a snapshot of a [Child].

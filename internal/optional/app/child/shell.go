@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 
+	"github.com/lsnode/lsnode/internal/core/tokenenv"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 )
 
@@ -23,6 +24,6 @@ func shellFor(program Program) *exec.Cmd {
 		env = systemd.PlainEnvironment(env)
 	}
 	cmd.Args = append(cmd.Args, "-c", script, "sh", program.Command)
-	cmd.Env = append(env, program.Env...)
+	cmd.Env = tokenenv.ForChild(env, program.Env, program.dataDir)
 	return cmd
 }

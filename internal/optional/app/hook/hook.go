@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/tokenenv"
 	"github.com/lsnode/lsnode/internal/sys/notify"
 )
 
@@ -38,6 +39,8 @@ type Config struct {
 	// Marker is the optional path of a file that exists from the promote hook until the matching demote hook.
 	// If the node crashes in between, it finds the file at startup and runs the demote hook.
 	Marker string
+	// DataDir is the node's data directory, whose token file replaces an inherited token; see [tokenenv.ForChild].
+	DataDir string
 	// Ended, if set, is called after each command, with its error or nil. It must not block.
 	Ended func(Event, error)
 	// TimeLeft limits how long hook commands can delay a shutdown. It is called when Run's context is done, and
@@ -172,7 +175,8 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 	}
 	if command := r.config.Commands[e.Kind]; command != "" {
 		began := time.Now()
-		err := run(ctx, command, append(e.Env, "LSNODE_EVENT="+string(e.Kind)), r.config.Timeout, func(line string) {
+		env := tokenenv.ForChild(os.Environ(), append(e.Env, "LSNODE_EVENT="+string(e.Kind)), r.config.DataDir)
+		err := run(ctx, command, env, r.config.Timeout, func(line string) {
 			r.config.Logger.Info("hook says", "event", e.Kind, "line", line)
 		})
 		if err != nil {

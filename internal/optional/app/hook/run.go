@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"runtime"
 	"syscall"
@@ -23,9 +22,9 @@ const (
 	outputWaitDelay = time.Second
 )
 
-// run runs a shell command and calls onLine for each line of its output. It kills the command's process
-// group when the timeout expires or ctx is done. If lsnode itself dies, the kernel kills the shell process,
-// but not the shell's children.
+// run runs a shell command with the environment env, and calls onLine for each line of its output. It kills the
+// command's process group when the timeout expires or ctx is done. If lsnode itself dies, the kernel kills the
+// shell process, but not the shell's children.
 func run(ctx context.Context, command string, env []string, timeout time.Duration, onLine func(line string)) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
@@ -39,7 +38,7 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
-	cmd.Env = append(os.Environ(), env...)
+	cmd.Env = env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	var killErr error // cmd.Wait waits for Cancel
 	cmd.Cancel = func() error {
