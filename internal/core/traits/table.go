@@ -35,7 +35,7 @@ var table = []row{
 	{name: "peers", traits: OneHost | Discovery},
 	{name: "or-join", traits: Perishable | Discovery},
 	{name: "bootstrap-expect", traits: Bootstrap},
-	{name: "token", traits: OneHost | NotStored},
+	{name: "token", traits: OneHost | NotStored | MayHoldSecret},
 	{name: "token-file", traits: OneHost | NotStored},
 	{name: "witness", traits: OneHost | NeverPrimary},
 	{name: "ephemeral", traits: OneHost | NeverPrimary | ReadReplica},
@@ -63,11 +63,11 @@ var table = []row{
 	{name: "skip-database", traits: OneStart | Bootstrap},
 
 	// The application
-	{name: "exec", traits: Serving | Application | Program},
-	{name: "exec-primary", traits: Serving | Application | Program},
+	{name: "exec", traits: Serving | Application | Program | MayHoldSecret},
+	{name: "exec-primary", traits: Serving | Application | Program | MayHoldSecret},
 	{name: "exec-dir", traits: Serving | Application | Path, needs: needsProgram},
 	{name: "exec-env-file", traits: Serving | Application | Path | KeyFile, needs: needsProgram},
-	{name: "exec-health", traits: Serving | Application, needs: []string{"exec", "proxy"}},
+	{name: "exec-health", traits: Serving | Application | MayHoldSecret, needs: []string{"exec", "proxy"}},
 	{name: "exec-stop-timeout", traits: Serving},
 	{name: "exec-restart", traits: Serving, needs: needsExec},
 	{name: "exec-on", traits: Serving, needs: []string{"exec", "proxy"}},
@@ -86,9 +86,9 @@ var table = []row{
 	{name: "proxy-trusted", traits: Serving, needs: needsProxy},
 
 	// Hooks
-	{name: "on-promote", traits: Hook},
-	{name: "on-demote", traits: Hook},
-	{name: "on-primary-change", traits: Hook},
+	{name: "on-promote", traits: Hook | MayHoldSecret},
+	{name: "on-demote", traits: Hook | MayHoldSecret},
+	{name: "on-primary-change", traits: Hook | MayHoldSecret},
 	{name: "hook-timeout"},
 	{name: "hook-failure"},
 
@@ -108,10 +108,10 @@ var table = []row{
 	{name: "changes"},
 	{name: "changes-keep", needs: needsChanges},
 	{name: "changes-bytes", needs: needsChanges},
-	{name: "changes-to", needs: needsChanges},
+	{name: "changes-to", traits: MayHoldSecret, needs: needsChanges},
 
 	// An external NATS server
-	{name: "nats"},
+	{name: "nats", traits: MayHoldSecret},
 	{name: "nats-credentials", traits: KeyFile | WitnessIgnores, needs: needsNATS},
 	{name: "nats-nkey", traits: KeyFile | WitnessIgnores, needs: needsNATS},
 	{name: "nats-ca", traits: KeyFile | WitnessIgnores, needs: needsNATS},

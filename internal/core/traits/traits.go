@@ -22,6 +22,9 @@ const (
 	Program
 	// Hook is a shell command that the node runs at an event, with all of the node's variables.
 	Hook
+	// MayHoldSecret is a command or a URL that can contain a password. Setup hides a configuration file with such a setting from
+	// other users. It does not judge the value, because a secret can be any argument, or a webhook's path.
+	MayHoldSecret
 
 	// OneHost describes a single host, or is set on a single host. A new host does not copy it.
 	OneHost

@@ -70,6 +70,31 @@ func TestRestrictedConfigurationStaysRestricted(t *testing.T) {
 	added.expectFile(ConfigFile, 0o640, "256MB")
 }
 
+func TestSettingThatCanHoldAPasswordHidesTheConfiguration(t *testing.T) {
+	for key, value := range map[string]string{
+		"changes-to": "crm=https://site:hunter2@crm.example/",
+		"nats":       "nats://site:hunter2@127.0.0.1:4222",
+		"exec":       "server -phunter2",
+		"on-promote": "curl https://chat.example/hunter2",
+	} {
+		t.Run(key, func(t *testing.T) {
+			h := newTestHost(t)
+			h.configure(Request{User: h.user, Settings: set(key, value)})
+			h.expectFile(ConfigFile, 0o640, "hunter2")
+
+			// Earlier releases left the file public.
+			testenv.Must(t, os.Chmod(h.root+ConfigFile, 0o644))
+			if out := h.configure(Request{}); out != "unchanged\n" {
+				t.Errorf("a setup that only hides the file prints %q, want \"unchanged\"", out)
+			}
+			h.expectFile(ConfigFile, 0o640, "hunter2")
+			if calls := h.read(systemctlLog); strings.Contains(calls, "restart") {
+				t.Errorf("systemctl ran %q, want no restart", calls)
+			}
+		})
+	}
+}
+
 func TestSetupLetsTheServiceReadItsConfiguration(t *testing.T) {
 	if os.Getuid() != 0 {
 		testenv.Missing(t, testenv.Root, "runs the service as other users")

@@ -15,18 +15,23 @@ const otherUsers = 0o007
 // installedConfig returns the configuration file with its present owner, group and mode, and without text.
 func (h host) installedConfig() systemd.File { return systemd.Installed(h.path(ConfigFile), 0o644) }
 
-// configFileFor returns the configuration file for a service that runs as account, without text. The file keeps its
-// mode and group as far as the service allows, because an operator restricts it if the settings contain passwords.
+// configFileFor returns the configuration file for a service that runs as account, without text. Other users lose
+// access if a setting can contain a password. Otherwise, the file keeps its mode and group as far as the service allows.
 func (v view) configFileFor(account systemd.User) systemd.File {
 	file := v.installedConfig()
-	if v.private {
+	wasPublic := file.Mode&otherUsers != 0
+	hide := v.private || v.settings.mayHoldSecret()
+	if hide {
 		file.Mode &^= otherUsers
 	}
-	reader, err := v.effectiveAccount(account)
-	if err != nil { // Only systemd can resolve some accounts, such as a name with a specifier.
-		return file
+	// Only systemd can resolve some accounts, such as a name with a specifier.
+	if reader, err := v.effectiveAccount(account); err == nil {
+		return file.ReadableBy(reader)
 	}
-	return file.ReadableBy(reader)
+	if hide && wasPublic { // the service may have read the file as one of the other users
+		return file.ReadableBy(account)
+	}
+	return file
 }
 
 // effectiveAccount returns the account that the service runs as, given setup's choice and the operator's later drop-ins.

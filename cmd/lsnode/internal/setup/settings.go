@@ -66,6 +66,14 @@ func (s settings) hasProgram() bool {
 	return slices.ContainsFunc(traits.With(traits.Program), func(key string) bool { return s.value(key) != "" })
 }
 
+// mayHoldSecret reports whether the configuration file can contain a password, before or after the flags are stored. The
+// present text counts, because a deploy keeps a copy of it.
+func (s settings) mayHoldSecret() bool {
+	return slices.ContainsFunc(traits.With(traits.MayHoldSecret), func(key string) bool {
+		return s.storedValue(key) != "" || len(s.flags.values(key)) > 0
+	})
+}
+
 // stored returns the values in the configuration file, which a change starts from.
 func (s settings) stored(key string) []string { return slices.Clone(s.file[key]) }
 
