@@ -38,6 +38,11 @@ type Config struct {
 	Access *Access     // admin, read and SQL tokens; by default there are none, and reading status needs no token
 	SQL    SQL         // runs clients' SQL; if nil, the SQL endpoints respond with 404
 	TLS    *tls.Config // must provide the server certificate; default: plain HTTP
+	// HostNames lists the names, besides localhost and the system's host name, by which a client without a token may address
+	// the server on loopback without TLS. An entry may have a port, which is ignored.
+	HostNames []string
+	// MetricsNameTenants applies that restriction to /metrics too, which otherwise responds to any name.
+	MetricsNameTenants bool
 	// MaxWaits limits the concurrent long-running requests, such as syncs, waits for a commit and event
 	// streams. The default is 1024.
 	MaxWaits int
@@ -97,6 +102,7 @@ const (
 // Server serves the HTTP API of one node. It is safe for concurrent use.
 type Server struct {
 	cfg         Config
+	names       hostNames
 	readTimeout time.Duration // time limit for reading a request
 	waiting     atomic.Int64  // number of long-running requests in progress; limited by Config.MaxWaits
 
@@ -110,7 +116,7 @@ type Server struct {
 
 // New returns a server. It acquires no resources until [Server.Run] is called.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg.withDefaults(), readTimeout: readTimeout,
+	return &Server{cfg: cfg.withDefaults(), names: newHostNames(cfg.HostNames), readTimeout: readTimeout,
 		statementGrace: statementGrace, transactionGrace: transactionGrace}
 }
 
@@ -167,6 +173,7 @@ type route struct {
 	// parameter. Such requests bypass the route's usual handler and have their own token check.
 	changes bool
 
+	anyHost     bool // the endpoint is exempt from [Server.requireOwnHost], which applies to the level needRead
 	crossOrigin bool // web pages from Config.CORSOrigins may call the endpoint
 }
 
@@ -178,7 +185,7 @@ func (s *Server) routes() []route {
 		{path: "/readyz", methods: read, auth: needNothing, handler: s.readyz},
 		{path: "/primary", methods: read, auth: needNothing, handler: s.primary},
 		{path: "/replica", methods: read, auth: needNothing, handler: s.replica},
-		{path: "/metrics", methods: read, auth: needRead, handler: s.cfg.Metrics.ServeHTTP},
+		{path: "/metrics", methods: read, auth: needRead, handler: s.cfg.Metrics.ServeHTTP, anyHost: !s.cfg.MetricsNameTenants},
 		{path: "/v1/status", methods: read, auth: needRead, handler: s.status},
 		{path: "/v1/events", methods: read, auth: needRead, handler: s.events, changes: true},
 		{path: "/v1/history", methods: read, auth: needRead, handler: s.history},
@@ -219,6 +226,9 @@ func (s *Server) Handler() http.Handler {
 			e.handler = s.forwardToPrimary(e.handler)
 		}
 		h := s.requireAuth(e.auth, e.handler)
+		if e.auth == needRead && !e.anyHost {
+			h = s.requireOwnHost(h)
+		}
 		if e.changes {
 			h = s.routeChanges(h)
 		}

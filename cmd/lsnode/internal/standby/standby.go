@@ -49,7 +49,7 @@ func (s *Standby) Run(ctx context.Context, address string, log *slog.Logger) err
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	group.Go(func() error {
-		return api.New(api.Config{Backend: s, Metrics: s.Metrics(), Logger: log}).Run(ctx, listener)
+		return api.New(api.Config{Backend: s, Metrics: s.Metrics(), HostNames: []string{address}, Logger: log}).Run(ctx, listener)
 	})
 	group.Go(func() error {
 		defer end()
