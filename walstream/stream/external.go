@@ -24,6 +24,8 @@ type ExternalConfig struct {
 	URL string
 	// Login holds optional credentials and CA certificates for the server.
 	Login Login
+	// Pool, if set, supplies other servers if those in URL are unreachable.
+	Pool *ServerPool
 	// Cluster is the cluster's ID. Required.
 	Cluster string
 	// Sealer encrypts messages. It is required because the server may be shared with others.
@@ -199,7 +201,7 @@ func (o *externalConn) replace(nc *nats.Conn) {
 // reconnecting. The client gives up when it runs out of retries or gets the same authentication error twice in
 // a row.
 func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, error) {
-	return o.cfg.Login.Dial(ctx, o.cfg.URL, externalTimeout,
+	return o.cfg.Pool.dial(ctx, o.cfg.Login, o.cfg.URL, externalTimeout,
 		nats.Name("lsnode publisher"), nats.FlusherTimeout(externalTimeout),
 		nats.MaxReconnects(maxReconnects), nats.ReconnectWait(redialWait),
 		// Do not buffer messages while disconnected, because followers pull the missed transactions.

@@ -1,9 +1,12 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,6 +37,8 @@ type JetStream struct {
 	url   string
 	login Login
 
+	pool ServerPool
+
 	mu sync.Mutex
 	js jetstream.JetStream // nil until first use; guarded by mu
 }
@@ -53,7 +58,8 @@ func (k *JetStream) connect() (jetstream.JetStream, error) {
 	if k.js != nil {
 		k.js.Conn().Close()
 	}
-	conn, err := k.login.Dial(k.ctx, k.url, jetStreamTimeout, nats.Name("lsnode changes"), nats.NoReconnect())
+	conn, err := k.pool.dial(k.ctx, k.login, k.url, jetStreamTimeout, nats.Name("lsnode changes"), nats.NoReconnect(),
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // the default prints to standard error
 	if err == nil {
 		k.js, err = jetstream.New(conn)
 	}
@@ -82,7 +88,11 @@ func (k *JetStream) Keep(ctx context.Context, subject, id string, header map[str
 	}
 	ctx, cancel := context.WithTimeout(ctx, jetStreamTimeout)
 	defer cancel()
+	before := js.Conn().LastError()
 	_, err = js.PublishMsg(ctx, &nats.Msg{Subject: subject, Header: header, Data: data}, jetstream.WithMsgID(id))
+	if err != nil {
+		err = cmp.Or(denial(js.Conn(), subject, before), err)
+	}
 	if errors.Is(err, jetstream.ErrNoStreamResponse) {
 		err = ErrNotKept
 	}
@@ -91,6 +101,24 @@ func (k *JetStream) Keep(ctx context.Context, subject, id string, header map[str
 	}
 	if err != nil {
 		return fmt.Errorf("publish on %s: %w", subject, err)
+	}
+	return nil
+}
+
+// denial returns the denied permission that explains why a message on subject was not acknowledged, or nil. The server
+// reports a denial separately, so the request itself only times out. before is the connection's last error before the request.
+//
+// If the server has denied the subscription for acknowledgments, denial closes the connection, because only a new one
+// subscribes again. A denied subject leaves the connection to the other subjects.
+func denial(nc *nats.Conn, subject string, before error) error {
+	last := nc.LastError()
+	switch {
+	case !errors.Is(last, nats.ErrPermissionViolation):
+	case strings.Contains(last.Error(), `Subscription to "`):
+		nc.Close()
+		return fmt.Errorf("%w; allow the sink's NATS user to subscribe to %s>, where JetStream acknowledges messages", last, nats.InboxPrefix)
+	case last != before && strings.Contains(last.Error(), strconv.Quote(subject)):
+		return fmt.Errorf("%w; allow the sink's NATS user to publish on that subject", last)
 	}
 	return nil
 }

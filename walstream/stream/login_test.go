@@ -100,13 +100,16 @@ func TestServerWithOwnAuthority(t *testing.T) {
 }
 
 // selfSigned returns a self-signed certificate for 127.0.0.1, and its PEM encoding.
-func selfSigned(t *testing.T) (tls.Certificate, string) {
+func selfSigned(t *testing.T, names ...string) (tls.Certificate, string) {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
+	if len(names) > 0 {
+		template.DNSNames, template.IPAddresses = names, nil
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)

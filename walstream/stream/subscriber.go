@@ -31,6 +31,8 @@ type SubscriberConfig struct {
 	URL string
 	// Login holds optional credentials and CA certificates for the external server.
 	Login Login
+	// Pool, if set, supplies other servers if those in URL are unreachable.
+	Pool *ServerPool
 	// Troubles tracks the current problems with the external NATS server. The default is a new tracker that
 	// logs to Logger.
 	Troubles *Troubles
@@ -160,7 +162,7 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 		}),
 	}
 	if s.cfg.URL != "" {
-		return s.cfg.Login.Dial(ctx, s.cfg.URL, s.cfg.Timeout, opts...)
+		return s.cfg.Pool.dial(ctx, s.cfg.Login, s.cfg.URL, s.cfg.Timeout, opts...)
 	}
 	// cfg.Dial chooses the peer, so the host name in the NATS URL below is only a placeholder. Skip the DNS
 	// lookup of that name, which could take longer than a failover.

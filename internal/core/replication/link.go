@@ -22,6 +22,8 @@ type Link struct {
 	logger  *slog.Logger
 
 	sealer *stream.Sealer // set only with an external NATS server
+	// pool holds the other servers of the external server's cluster. It outlasts changes of role.
+	pool stream.ServerPool
 	// troubles holds the current problems with the external NATS server. It is nil while this node neither
 	// publishes to that server nor follows a primary.
 	troubles atomic.Pointer[stream.Troubles]
@@ -64,7 +66,7 @@ func (l *Link) connectPublisher() (_ *stream.Publisher, done func() error, err e
 		troubles, end := l.TrackErrors()
 		p, err := stream.ConnectPublisher(stream.ExternalConfig{
 			URL: l.config.NATS, Login: l.config.NATSLogin(), Cluster: l.cluster.ID(), Sealer: l.sealer, Logger: l.logger,
-			Troubles: troubles, Deltas: l.sendsDeltas,
+			Pool: &l.pool, Troubles: troubles, Deltas: l.sendsDeltas,
 		})
 		if err != nil {
 			end()
@@ -131,6 +133,7 @@ func (l *Link) Subscriber(c stream.SubscriberConfig, dial func(context.Context) 
 	c.Cluster, c.Logger = l.cluster.State().ClusterID, l.logger
 	if l.config.NATS != "" {
 		c.URL, c.Login, c.Sealer, c.Troubles = l.config.NATS, l.config.NATSLogin(), l.sealer, troubles
+		c.Pool = &l.pool
 	} else {
 		c.Dial = dial
 	}
