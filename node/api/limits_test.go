@@ -135,7 +135,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 		}()
 	}
 	slow("nothing", "", "")
-	slow("a header without end", "GET /v1/status HTTP/1.1\r\nHost: x\r\n", "X: y\r\n")
+	slow("a header without end", "GET /v1/status HTTP/1.1\r\nHost: localhost\r\n", "X: y\r\n")
 	slow("a body without end", "POST /v1/pause HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer "+testToken+"\r\nContent-Length: 1000000\r\n\r\n", "z")
 	if _, err := c.Status(t.Context()); err != nil {
 		t.Errorf("beside slow ones: %v", err)

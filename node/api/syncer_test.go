@@ -183,7 +183,7 @@ func TestSyncLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	fmt.Fprintf(conn, "POST /v1/databases/app/sync?timeout=5s HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: lsnode-sync\r\n\r\n\nsync\n")
+	fmt.Fprintf(conn, "POST /v1/databases/app/sync?timeout=5s HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: lsnode-sync\r\n\r\n\nsync\n")
 	in := bufio.NewReader(conn)
 	if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 101 || resp.Header.Get("Upgrade") != "lsnode-sync" {
 		t.Fatalf("%+v, %v", resp, err)
@@ -212,7 +212,7 @@ func TestSyncLineIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	fmt.Fprintf(conn, "POST /v1/databases/app/sync HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: lsnode-sync\r\n\r\n%s", strings.Repeat("x", 64<<10))
+	fmt.Fprintf(conn, "POST /v1/databases/app/sync HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: lsnode-sync\r\n\r\n%s", strings.Repeat("x", 64<<10))
 	if err := conn.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
 		t.Fatal(err)
 	}

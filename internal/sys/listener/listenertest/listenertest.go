@@ -39,7 +39,7 @@ func CheckLimit(t *testing.T, address, path string, maxConns int) {
 		}
 	}
 	for i, conn := range conns[older:] {
-		_, _ = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", path)
+		_, _ = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path)
 		if answer, err := io.ReadAll(conn); !strings.HasPrefix(string(answer), "HTTP/1.1 200 ") {
 			t.Errorf("connection %d of %d got the answer %.80q, %v", older+i+1, len(conns), answer, err)
 		}
