@@ -175,8 +175,5 @@ func (d *Deployer) Waiting(ctx context.Context, node string) (why string) {
 
 // Run implements [api.AppRestarter].
 func (d *Deployer) Run(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
-	if req.Node == d.app.Config.Name { // as in a deploy by "lsnode setup"
-		defer d.app.abandonment.watch(ctx)()
-	}
 	return rollout.Run(ctx, d, d.app.Config.Name, req, report)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/internal/optional/app/once"
 	"github.com/lsnode/lsnode/internal/optional/app/rollout"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
 )
 
@@ -25,10 +26,19 @@ const restartPollInterval = 5 * time.Millisecond
 const restorePatience = 2 * time.Second
 
 var (
-	errRestarting = errors.New("the application is already being restarted; wait for that to finish")
-	errStopping   = errors.New("the node is stopping")
-	errInOnce     = errors.New("lsnode once has not finished")
+	errStopping = errors.New("the node is stopping")
+	errInOnce   = errors.New("lsnode once has not finished")
 )
+
+// RestartRefusal returns the error for a deploy that finds another one in progress, given the statuses of the application
+// and the job worker, which may be nil. No deploy interrupts another, because a migration looks like a process that hangs.
+func RestartRefusal(application, worker *api.Application) error {
+	advice := "wait for that to finish"
+	if p := cmp.Or(application, worker); p != nil && p.PID != 0 {
+		advice = fmt.Sprintf(`wait if it may be migrating; only if it hangs, end its process with "kill %d" on that host, and deploy again`, p.PID)
+	}
+	return errors.New("the application is already being restarted; " + advice)
+}
 
 // programOf returns the application command that cfg describes. env holds the variables from the
 // application's environment file.
@@ -65,11 +75,11 @@ func (a *Supervisor) CopySettings(cfg *config.Config) {
 }
 
 // CheckRestart checks whether the application that this node runs with --exec can be restarted now. It returns
-// an error if another caller's restart is in progress, or if the current configuration is unusable. The boolean result
+// an error if a restart is already in progress, or if the current configuration is unusable. The boolean result
 // is false if the node runs no application.
 func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
-	if !a.abandonment.abandoned() && a.restarting.Load() {
-		return true, errRestarting
+	if a.restarting.Load() {
+		return true, RestartRefusal(a.Status(), a.WorkerStatus())
 	}
 	_, _, err = a.reread()
 	return a.Config.HasApplication(), err
@@ -89,18 +99,12 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 	}
 	ctx, cancel := context.WithTimeout(a.running, req.Timeout)
 	defer cancel()
-	next := func() *release {
-		cfg, program, _ := a.reread() // the restart reads them again, and reports the error
-		return releaseOf(cfg, program)
-	}
-	if !a.abandonment.acquire(ctx, &a.restarting, next) {
-		return rollout.Result{Error: errRestarting.Error()}
+	if !a.restarting.CompareAndSwap(false, true) {
+		return rollout.Result{Error: RestartRefusal(a.Status(), a.WorkerStatus()).Error()}
 	}
 	defer a.restarting.Store(false)
 	pause := func() error {
 		switch {
-		case a.abandonment.replaced():
-			return errReplaced
 		case backoff.Sleep(ctx, restartPollInterval):
 			return interrupted()
 		case a.running.Err() != nil:
@@ -115,7 +119,6 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
 	}
-	a.abandonment.target.Store(releaseOf(cfg, program))
 	a.Shared.Events.Add(events.Event{Type: events.Deploy, Change: events.ChangeBegun, Reason: cfg.ExecDir})
 	defer func() { a.Shared.Events.Add(deployEvent(result)) }()
 	// The old job worker must not run during the new release's migrations. Stop it while requests are still served.

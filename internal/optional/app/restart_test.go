@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -317,5 +318,37 @@ func TestPromotionDoesNotWaitForLongPolls(t *testing.T) {
 	began := time.Now()
 	if got := readPatience(child.State{Since: began}, health{since: began.Add(time.Second)}); got != time.Second {
 		t.Errorf("waits %v for an application that starts in a second", got)
+	}
+}
+
+// The first restart may be migrating, so a second one neither interrupts it nor changes the settings.
+func TestRestartRefusesToInterruptAnother(t *testing.T) {
+	t.Parallel()
+	f := newRestartFixture(t)
+	f.status.Store(http.StatusServiceUnavailable)
+	first := make(chan rollout.Result, 1)
+	go func() { first <- f.restart(time.Hour, never) }()
+	testenv.Eventually(t, "the first restart waits", func() bool { return strings.Contains(f.Status().Error, "status 503") })
+
+	pid := f.Status().PID
+	f.next.Exec += "0"
+	want := fmt.Sprintf(`wait if it may be migrating; only if it hangs, end its process with "kill %d"`, pid)
+	if _, err := f.CheckRestart(); !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("CheckRestart() = %v, want %q", err, want)
+	}
+	if r := f.restart(time.Minute, never); !strings.Contains(r.Error, want) {
+		t.Errorf("Restart() = %+v, want %q", r, want)
+	}
+	if got := f.Status().PID; got != pid {
+		t.Fatalf("the process is %d after the refusal, want %d", got, pid)
+	}
+
+	testenv.Must(t, syscall.Kill(pid, syscall.SIGTERM))
+	if r := <-first; r.Error == "" {
+		t.Errorf("the restart of the killed process succeeds: %+v", r)
+	}
+	f.status.Store(http.StatusOK)
+	if r := f.restart(time.Minute, never); r.Error != "" {
+		t.Errorf("a restart after the advised kill fails: %+v", r)
 	}
 }

@@ -49,8 +49,6 @@ type Supervisor struct {
 	baseline atomic.Pointer[origin]
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
-	// abandonment lets another restart replace the one in progress.
-	abandonment abandonment
 	// primaryDeploy tells whether a deploy belongs to the current epoch. If such a release has never worked,
 	// keepsFailing blames the deploy, and the node does not give up the primary role.
 	primaryDeploy primaryDeploy

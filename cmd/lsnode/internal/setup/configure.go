@@ -143,8 +143,8 @@ func (v view) carryOut(ctx context.Context, plan servicePlan) (previous *fallbac
 	if err != nil {
 		return nil, err
 	}
-	if v.isDeploy(plan) {
-		plan.deployTo = runningNode(ctx, plan.config.DataDir)
+	if plan.deployTo, err = v.findDeployTarget(ctx, plan); err != nil {
+		return nil, err
 	}
 	if previous, err = v.newFallback(ctx, plan); err != nil {
 		return nil, err

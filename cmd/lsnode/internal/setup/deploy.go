@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/optional/app"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
@@ -20,8 +21,8 @@ import (
 // deployTimeout is how long a restarted application may take to become healthy, including its migrations.
 const deployTimeout = 15 * time.Minute
 
-// electionTimeout is how long a deploy waits for the node to respond and know a primary.
-const electionTimeout = 10 * time.Second
+// targetTimeout is how long setup waits for the node to respond, know a primary and finish another deploy.
+const targetTimeout = 10 * time.Second
 
 // standbyAdvice ends the summary on a host that has not run the application's command, and so has no evidence that it
 // works. It is empty for a host that never becomes primary.
@@ -38,26 +39,34 @@ type deployTarget struct {
 	runsProgram bool // false on a standby, which only stores the settings
 }
 
-// runningNode returns the local node if that node can restart its application: it responds, knows a primary and has an
-// application. Otherwise it returns nil. It waits for an election, which the setup of another host may have caused.
-func runningNode(ctx context.Context, dataDir string) *deployTarget {
-	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
-	defer cancel()
-	client, err := api.LocalClient(dataDir)
-	if err != nil {
-		return nil
+// findDeployTarget returns the local node if a restart of its application is enough to apply the plan, and the node responds
+// and knows a primary. Otherwise it returns nil. It waits for an election, which the setup of another host may have caused.
+//
+// It refuses a plan that would interrupt another deploy, whether by restarting the application or the node.
+func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *deployTarget, refusal error) {
+	isDeploy, restartsNode := v.isDeploy(p), v.needsRestart(p.files())
+	client, err := api.LocalClient(v.dataDir())
+	if err != nil || !(isDeploy || restartsNode) {
+		return nil, nil
 	}
-	runs := func(app *api.Application) bool { return app != nil && app.State != api.ApplicationStopped }
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	runs := func(p *api.Application) bool { return p != nil && p.State != api.ApplicationStopped }
 	for {
-		switch st, err := client.Status(ctx); {
-		case err != nil, st.Application == nil && st.JobWorker == nil:
-			return nil
+		st, err := client.Status(ctx)
+		switch process := cmp.Or(st.Application, st.JobWorker); {
+		case err != nil:
+			return nil, refusal
+		case process != nil && process.State == api.ApplicationRestarting:
+			refusal = fmt.Errorf("%w; nothing was changed", app.RestartRefusal(st.Application, st.JobWorker))
+		case process == nil, !isDeploy:
+			return nil, nil
 		case st.Primary != "":
-			return &deployTarget{name: st.Node, runsProgram: runs(st.Application) || runs(st.JobWorker)}
+			return &deployTarget{name: st.Node, runsProgram: runs(st.Application) || runs(st.JobWorker)}, nil
+		default:
+			refusal = nil
 		}
-		if !backoff.Sleep(ctx, servicePollInterval) {
-			return nil
-		}
+		backoff.Sleep(ctx, servicePollInterval) // once ctx is done, the next request fails
 	}
 }
 

@@ -1,0 +1,58 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+func TestSetupRefusesToInterruptADeploy(t *testing.T) {
+	for name, change := range map[string][]string{
+		"another release":  {"exec", "v3"},
+		"a node's setting": {"log-bytes", "256MB"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, dataDir := newTestHost(t), t.TempDir()
+			h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v2")})
+			before := h.read(ConfigFile)
+			ctx, expire := context.WithCancel(t.Context())
+			defer expire()
+			var polls atomic.Int32
+			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				if polls.Add(1) > 1 {
+					expire()
+				}
+				migrating := &api.Application{State: api.ApplicationRestarting, PID: 1234}
+				_ = json.NewEncoder(w).Encode(api.Status{Node: "n1", Primary: "n1", Application: migrating})
+			}))
+			defer node.Close()
+			testenv.Must(t, api.WriteAddress(dataDir, node.Listener.Addr()))
+
+			expectText(t, h.open().Configure(ctx, Request{Settings: set(change...)}), "already being restarted", "kill 1234", "nothing was changed")
+			if got := h.read(ConfigFile); got != before {
+				t.Errorf("the configuration has changed to:\n%s", got)
+			}
+			h.expectRestart(false)
+			expectText(t, h.configure(Request{Settings: set("exec", "v2"), NodeOnly: true}), "unchanged")
+		})
+	}
+}
+
+func TestSetupWaitsForADeployThatIsAboutToEnd(t *testing.T) {
+	h := newTestHost(t)
+	status := func(state api.ApplicationState) api.Status {
+		return api.Status{Node: "n1", Primary: "n1", Application: &api.Application{State: state}}
+	}
+	h.configure(Request{User: h.user, Settings: set("data-dir", t.TempDir(), "exec", "v1")})
+	h.replaceStatuses(status(api.ApplicationRestarting), status(api.ApplicationRunning))
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return true, nil }
+	expectText(t, h.configure(Request{Settings: set("exec", "v2")}), "restarted the application")
+}
