@@ -32,11 +32,6 @@ const (
 	baselineTimeout = 2 * time.Second
 )
 
-// errorPatience is how long a new release may respond to the default health check with a server error before
-// the restart fails. It is shorter than the default --proxy-hold, so that held writes can outlast a broken
-// release.
-const errorPatience = 5 * time.Second
-
 // healthCheck determines whether an application that has been started is ready for requests.
 type healthCheck struct {
 	url string // empty if the application's address is unknown
@@ -44,7 +39,7 @@ type healthCheck struct {
 	// healthy, unless deploy is set. A response is still required, because servers such as gunicorn open their
 	// port before they have loaded the application.
 	implicit bool
-	// deploy makes the default check reject server errors, except for previous, the previous release's status.
+	// deploy means that the release is new. The default check then rejects server errors, except for the previous release's status.
 	deploy   bool
 	previous int
 	origin   origin // how the check addresses the application
@@ -55,35 +50,23 @@ type healthCheck struct {
 	borrowed []origin
 }
 
-func (a *Supervisor) healthCheckOf(cfg config.Config) healthCheck {
+// checkOf returns the check that cfg describes. With a proxy but no --exec-health, that is the default check.
+func checkOf(cfg config.Config) healthCheck {
 	if cfg.ExecHealth == "" && len(cfg.Proxies) > 0 {
-		check := defaultCheck(cfg)
-		check.origin = *cmp.Or(a.baseline.Load(), &origin{})
-		return check
-	}
-	if strings.HasPrefix(cfg.ExecHealth, "/") {
-		return healthCheck{url: cfg.HealthURL(), others: &a.origins}
+		return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true}
 	}
 	return healthCheck{url: cfg.HealthURL()}
 }
 
-// defaultCheck returns the check of a node that has a proxy, but no --exec-health.
-func defaultCheck(cfg config.Config) healthCheck {
-	return healthCheck{url: "http://" + cfg.Proxies[0].Target + "/", implicit: true}
-}
-
-// accepts reports whether a response with the given status counts as healthy.
-func (h healthCheck) accepts(status int) bool {
-	if !h.implicit {
-		return status < http.StatusBadRequest
+// healthCheckOf is [checkOf] with the origins that this node knows.
+func (a *Supervisor) healthCheckOf(cfg config.Config) healthCheck {
+	check := checkOf(cfg)
+	if check.implicit {
+		check.origin = *cmp.Or(a.baseline.Load(), &origin{})
+	} else if strings.HasPrefix(cfg.ExecHealth, "/") {
+		check.others = &a.origins
 	}
-	return !h.deploy || status < http.StatusInternalServerError || status == h.previous
-}
-
-// condemns reports whether a status shows that a new release is broken if it persists for errorPatience. Servers
-// respond with 502, 503 and 504 while they start, which may take as long as the restart's timeout allows.
-func (h healthCheck) condemns(status int) bool {
-	return h.implicit && !h.accepts(status) && !lifecycle.Loading(status)
+	return check
 }
 
 // doubt returns a warning if an accepted status is no evidence that the release works, and otherwise "".
@@ -149,7 +132,7 @@ func (h healthCheck) request(ctx context.Context, method string) (status int, er
 		return 0, fmt.Errorf("%s %s: %w", method, req.URL.Redacted(), err)
 	}
 	_ = resp.Body.Close() // only the status matters
-	if !h.accepts(resp.StatusCode) {
+	if h.judge(resp.StatusCode, 0) != passed {
 		err = fmt.Errorf("%s %s: status %d", method, req.URL.Redacted(), resp.StatusCode)
 	}
 	return resp.StatusCode, err
@@ -192,7 +175,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	check := a.healthCheckOf(*a.settings.Load())
 	check.deploy, check.previous = s.Trial, int(a.lastStatus.Load())
 	warning := ""
-	var errorsSince time.Time // start of the current series of responses that condemn the release
+	var series errorSeries
 	var borrowedAt time.Time
 	var took time.Duration // by the check that passed
 	defer a.intent.guessUntil.Store(nil)
@@ -216,13 +199,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 			check.borrowed, borrowedAt = a.origins.borrow(ctx), time.Now()
 			continue
 		}
-		if !check.condemns(status) {
-			errorsSince = time.Time{}
-		} else if errorsSince.IsZero() {
-			errorsSince = time.Now()
-		}
-		broken := !errorsSince.IsZero() && time.Since(errorsSince) >= errorPatience
-		a.health.Store(&health{run: s.Run, err: err, status: status, broken: broken})
+		a.health.Store(&health{run: s.Run, err: err, status: status, broken: series.observe(check, status) == broken})
 		interval := time.Since(s.Since) / 50
 		if lifecycle.Loading(status) { // requests are waiting, and the check costs the application nothing yet
 			interval /= 4

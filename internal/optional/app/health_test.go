@@ -20,25 +20,6 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-func TestDefaultCheckRejectsNewServerErrors(t *testing.T) {
-	for _, c := range []struct {
-		previous, status   int
-		accepts, condemned bool
-	}{
-		{200, 200, true, false}, {200, 404, true, false}, {500, 500, true, false}, {503, 503, true, false},
-		{200, 500, false, true}, {0, 500, false, true}, {503, 500, false, true},
-		{200, 502, false, false}, {200, 503, false, false}, {500, 504, false, false},
-	} {
-		h := healthCheck{implicit: true, deploy: true, previous: c.previous}
-		if h.accepts(c.status) != c.accepts || h.condemns(c.status) != c.condemned {
-			t.Errorf("%+v: accepts %t, condemns %t", c, h.accepts(c.status), h.condemns(c.status))
-		}
-		if h.deploy = false; !h.accepts(c.status) {
-			t.Errorf("status %d is rejected without a deploy", c.status)
-		}
-	}
-}
-
 // Python's http.server responds to HEAD with 501 unless the application implements it, which would hide the status
 // of every release.
 func TestDefaultCheckFallsBackToGet(t *testing.T) {

@@ -225,7 +225,7 @@ func (a *Supervisor) awaitHealthy(p *process, name string, began time.Time, paus
 				Error: s.Failure + "; lsnode keeps retrying it there; fix the release and run lsnode restart-app again"}
 		case h.broken:
 			return rollout.Result{Output: s.Output(), Error: fmt.Sprintf("%v: %v; "+
-				"fix the release, or set --exec-health if that page is expected to fail", ErrServerError, h.err)}
+				"fix the release, or set --exec-health to another page if this one is expected to fail", ErrServerError, h.err)}
 		case !h.since.IsZero() && !s.Trial:
 			return rollout.Result{Took: h.since.Sub(began), Warning: h.warning}
 		case !s.Wanted && a.Roles.Current() == cluster.RoleFollower:
