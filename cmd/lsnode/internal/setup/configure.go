@@ -46,7 +46,7 @@ func (s *Service) Configure(ctx context.Context, r Request) error {
 // node, and that release fails, it restores the previous one or prints the way back.
 func (s *Service) ConfigureAndAwait(ctx context.Context, r Request) error {
 	r.Await = true
-	previous, err := s.change(ctx, r)
+	d, err := s.change(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -54,31 +54,31 @@ func (s *Service) ConfigureAndAwait(ctx context.Context, r Request) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("read the current setup: %w", err)
-	case previous == nil:
+	case d == nil:
 		return changed.Redact(changed.Await(ctx, r.NodeOnly))
 	}
-	if err = changed.awaitRelease(ctx, r.NodeOnly, &previous.check); err != nil {
-		err = changed.fallBack(ctx, previous, err)
+	if err = changed.awaitRelease(ctx, r.NodeOnly, &d.check); err != nil {
+		err = d.goBack(ctx, err)
 	}
 	if errors.Is(err, errPageNeedsPrimary) {
 		if err = changed.Await(ctx, r.NodeOnly); err == nil { // first, because a success removes the earlier variables
-			changed.cli.Messagef("warning: %v\n", changed.Redact(changed.withReleaseWayBack(errPageNeedsPrimary, previous, "The new release stays")))
+			changed.cli.Messagef("warning: %v\n", changed.Redact(d.withCommandToGoBack(errPageNeedsPrimary)))
 		}
 	}
 	return changed.Redact(err)
 }
 
-// change is [Service.Configure], and also returns the result of [view.newFallback].
-func (s *Service) change(ctx context.Context, r Request) (previous *fallback, err error) {
+// change is [Service.Configure], and also returns the result of [view.newNodeDeployment].
+func (s *Service) change(ctx context.Context, r Request) (d *deployment, err error) {
 	in, err := s.gather(r)
 	if err != nil {
 		return nil, redact(err, in.secrets())
 	}
 	v, plan, err := s.prepare(ctx, in)
 	if err == nil {
-		previous, err = v.carryOut(ctx, plan)
+		d, err = v.carryOut(ctx, plan)
 	}
-	return previous, redact(err, in.secrets())
+	return d, redact(err, in.secrets())
 }
 
 // gather reads the inputs of a request that are on this host.
@@ -137,8 +137,8 @@ func (v view) findAccount() (systemd.User, error) {
 	return account, err
 }
 
-// carryOut checks a plan and, without --check, applies it. It returns the result of [view.newFallback].
-func (v view) carryOut(ctx context.Context, plan servicePlan) (previous *fallback, err error) {
+// carryOut checks a plan and, without --check, applies it. It returns the result of [view.newNodeDeployment].
+func (v view) carryOut(ctx context.Context, plan servicePlan) (d *deployment, err error) {
 	origin, checkLater, err := v.runChecks(ctx, plan)
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (v view) carryOut(ctx context.Context, plan servicePlan) (previous *fallbac
 	if plan.deployTo, err = v.findDeployTarget(ctx, plan); err != nil {
 		return nil, err
 	}
-	if previous, err = v.newFallback(ctx, plan); err != nil {
+	if d, err = v.newNodeDeployment(ctx, plan); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil { // an interrupted query must not turn a deploy into a restart of the node
@@ -167,7 +167,7 @@ func (v view) carryOut(ctx context.Context, plan servicePlan) (previous *fallbac
 	}
 	_, err = fmt.Fprintln(v.cli.Out, summary)
 	v.cli.Messagef("%s", notices+origin+v.nextCommand())
-	return previous, err
+	return d, err
 }
 
 // runChecks checks a plan against the host, the peers and the archive. It returns the results of [view.checkArchives] and
@@ -285,7 +285,7 @@ func (v view) apply(ctx context.Context, p servicePlan) (summary string, err err
 		summary = "unchanged"
 	}
 	if p.deployTo != nil {
-		restarted, err := v.deploy(p, p.deployTo.name)
+		restarted, err := v.deploy(ctx, p)
 		if !restarted {
 			return summary + v.standbyAdvice(p.config, p.deployTo.name), err
 		}

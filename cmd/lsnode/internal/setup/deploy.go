@@ -5,10 +5,7 @@ package setup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"regexp"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/optional/app"
@@ -70,57 +67,53 @@ func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *deployTar
 	}
 }
 
-// deploy installs the planned configuration and environment, and restarts the application on the local node. The
-// plan must change only the application's settings and variables. If the application does not
-// become healthy, deploy restores the old files and restarts the application again.
-//
-// Backups of the old files stay on disk until the application is healthy. If the deploy is interrupted, they tell
-// the next "lsnode setup" to deploy again, even though the files look up to date.
-//
-// If no application runs on the node, as on a standby, deploy only installs the files, and restarted is false.
-func (v view) deploy(p servicePlan, name string) (restarted bool, err error) {
-	restart := func(config, environment string) (bool, error) {
-		files := []systemd.File{p.configFile.WithText(config)}
-		if v.installed.previous != "" || p.environment != v.installed.environmentFile {
-			files = append(files, systemd.File{Path: v.path(EnvironmentFile), Text: environment, Mode: 0o600})
-			if _, err := os.Stat(v.path(RuntimeDir)); err == nil {
-				files = append(files, systemd.File{Path: v.path(EnvironmentUpdate), Text: environment, Mode: 0o600, Owner: p.account})
-			}
-		}
-		if err := writeFiles(files...); err != nil {
-			return false, err
-		}
-		return v.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: name, Timeout: deployTimeout})
+// release is the text of the two files that determine the application.
+type release struct{ config, environment string }
+
+func (p servicePlan) release() release { return release{p.configFile.Text, p.environment} }
+
+// deploy applies a plan that changes only the application's settings and variables, and restores the previous ones if the
+// application does not become healthy. If no application runs on the node, as on a standby, restarted is false.
+func (v view) deploy(ctx context.Context, p servicePlan) (restarted bool, err error) {
+	d := deployment{view: v, planned: p, node: p.deployTo.name,
+		previous: release{cmp.Or(v.installed.previous, v.settings.text), v.installed.previousEnv}}
+	if restarted, err = d.restartApplication(p.release()); err != nil {
+		return false, d.goBack(ctx, err)
 	}
-	previous := p.configFile.WithText(cmp.Or(v.installed.previous, v.settings.text))
-	previous.Path = v.path(servicePrevious)
-	if err := writeFiles(systemd.File{Path: v.path(servicePreviousEnv), Text: v.installed.previousEnv, Mode: 0o600}, previous); err != nil {
-		return false, err
-	}
-	restarted, failure := restart(p.configFile.Text, p.environment)
-	if failure == nil {
-		return restarted, v.finishDeploy()
-	}
-	if _, err := restart(previous.Text, v.installed.previousEnv); err != nil {
-		return false, fmt.Errorf("%w\nRestoring the previous application failed too: %w\n"+
-			"Check \"lsnode status\" on this host, then deploy again", failure, err)
-	}
-	return false, errors.Join(fmt.Errorf("%s\nRestored the previous application on this host. The database was not rolled back",
-		retryAdvice.ReplaceAllString(failure.Error(), "")), v.finishDeploy(), v.removeWayBack())
+	return restarted, v.finishDeploy()
 }
 
-// retryAdvice matches the "lsnode keeps retrying" part of a restart error. deploy removes that part, because
-// it is no longer true once the previous application is restored.
-var retryAdvice = regexp.MustCompile(`; lsnode keeps retrying.*`)
-
-// writeFiles writes the files in order, and stops at the first error.
-func writeFiles(files ...systemd.File) error {
-	for _, f := range files {
-		if err := f.Write(); err != nil {
-			return err
+// restartApplication installs a release, and restarts the application on the local node. Backups of the previous release stay
+// on disk until [host.finishDeploy]. After an interruption, they tell the next setup to deploy although the files look up to date.
+func (d *deployment) restartApplication(r release) (restarted bool, err error) {
+	p := d.planned
+	backup := p.configFile.WithText(d.previous.config)
+	backup.Path = d.path(servicePrevious)
+	files := []systemd.File{{Path: d.path(servicePreviousEnv), Text: d.previous.environment, Mode: 0o600}, backup, p.configFile.WithText(r.config)}
+	if d.installed.previous != "" || p.environment != d.installed.environmentFile {
+		files = append(files, systemd.File{Path: d.path(EnvironmentFile), Text: r.environment, Mode: 0o600})
+		if pathExists(d.path(RuntimeDir)) {
+			files = append(files, systemd.File{Path: d.path(EnvironmentUpdate), Text: r.environment, Mode: 0o600, Owner: p.account})
 		}
 	}
-	return nil
+	for _, f := range files {
+		if err := f.Write(); err != nil {
+			return false, err
+		}
+	}
+	return d.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: d.node, Timeout: deployTimeout})
+}
+
+// restartNode installs a release's configuration on a node that exits too soon to restart its application.
+func (d *deployment) restartNode(ctx context.Context, r release) error {
+	if _, err := d.install(ctx, []systemd.File{d.installedConfig().WithText(r.config)}); err != nil {
+		return err
+	}
+	restored, err := Open(d.root, d.cli)
+	if err != nil {
+		return err
+	}
+	return restored.Await(ctx, false)
 }
 
 // finishDeploy marks a deploy as complete by removing the backups of the previous files.

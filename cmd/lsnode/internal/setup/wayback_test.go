@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,8 +31,45 @@ func failingHost(t *testing.T, restarts *int, pairs ...string) *testHost {
 	h.configure(Request{User: h.user, Settings: set(append(pairs, "data-dir", dataDir)...), Environment: []string{"SECRET=earlier-value"}})
 	testenv.Must(t, os.RemoveAll(h.root+serviceBeforeExec)) // the release has worked
 	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
-	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { *restarts++; return true, nil }
+	check := h.cli.Check
+	h.cli.Check = func(path string, environ []string) (node.Config, string, error) {
+		cfg, command, err := check(path, environ)
+		cfg.Name = "" // as on most hosts
+		return cfg, command, err
+	}
+	h.cli.RestartApp = func(_ string, req api.RestartApp) (bool, error) {
+		if req.Node == "" {
+			t.Error("setup restarts the application on all hosts")
+		}
+		*restarts++
+		return true, nil
+	}
 	return h
+}
+
+func TestWayBackFromAFailedDeploy(t *testing.T) {
+	for name, c := range map[string]struct {
+		facts failedDeploy
+		want  wayBack
+	}{
+		"in place":                        {failedDeploy{inPlace: true, broken: true}, restoreApplication},
+		"in place, timeout":               {failedDeploy{inPlace: true}, restoreApplication},
+		"in place, second command":        {failedDeploy{inPlace: true, neverWorked: true, mayNotFit: true}, restoreApplication},
+		"broken":                          {failedDeploy{broken: true}, restoreApplication},
+		"node exits":                      {failedDeploy{broken: true, nodeExits: true}, restoreNode},
+		"timeout":                         {failedDeploy{}, advisePrevious},
+		"other database":                  {failedDeploy{broken: true, mayNotFit: true}, advisePrevious},
+		"other database, node exits":      {failedDeploy{broken: true, mayNotFit: true, nodeExits: true}, advisePrevious},
+		"no command has worked":           {failedDeploy{broken: true, neverWorked: true}, adviseNoExec},
+		"no command has worked, timeout":  {failedDeploy{neverWorked: true, mayNotFit: true}, adviseNoExec},
+		"new role":                        {failedDeploy{broken: true, roleMayExplain: true}, restoreApplication},
+		"new role, nothing to compare":    {failedDeploy{broken: true, roleMayExplain: true, neverWorked: true}, warnUnverified},
+		"new role, comparison impossible": {failedDeploy{broken: true, roleMayExplain: true, mayNotFit: true}, warnUnverified},
+	} {
+		if got := chooseWayBack(c.facts); got != c.want {
+			t.Errorf("%s: way back %d, want %d", name, got, c.want)
+		}
+	}
 }
 
 func TestFailedReleaseIsRestoredButTheNodesSettingsStay(t *testing.T) {
@@ -135,20 +171,16 @@ func TestFormerPrimaryKeepsAReleaseThatFailsOnlyLikeThePreviousOne(t *testing.T)
 				cfg.Proxies = []proxy.Route{{Listen: "127.0.0.1:0", Target: page.Listener.Addr().String()}}
 				return cfg, command, err
 			}
-			previous, err := h.open().change(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB"), Environment: c.variables, Await: true})
+			d, err := h.open().change(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB"), Environment: c.variables, Await: true})
 			testenv.Must(t, err)
 
-			restarted := h.open()
-			address, err := os.ReadFile(filepath.Join(serveStatuses(t, api.Status{Node: "n1", Role: c.role}), "http.json"))
-			testenv.Must(t, errors.Join(err, os.WriteFile(filepath.Join(restarted.dataDir(), "http.json"), address, 0o644)))
+			h.replaceStatuses(api.Status{Node: "n1", Role: c.role})
 			status.Store(c.previousStatus)
 			failure := app.ErrServerError
 			if c.wantErr == errApplicationFailing {
 				failure = errApplicationFailing
 			}
-			if err := restarted.fallBack(t.Context(), previous, failure); !errors.Is(err, c.wantErr) {
-				t.Errorf("fallBack() = %v, want %v", err, c.wantErr)
-			}
+			expectText(t, d.goBack(t.Context(), failure), c.wantErr.Error())
 			expectText(t, h.read(ConfigFile), c.want, "256MB")
 		})
 	}
