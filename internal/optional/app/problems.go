@@ -4,6 +4,7 @@ import "time"
 
 // WritesRemedy is the advice for [Faults].WritesFail.
 const WritesRemedy = "read the application's log and restart the application, with lsnode restart-app if lsnode runs it; " +
+	"a restored release may not fit the failed one's schema, so deploy a release that does; " +
 	"the first commit ends this problem. If only a broken page has failed, run lsnode accept there"
 
 // Faults holds the signs that the application may be unable to write, now or after its next start.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -128,7 +129,15 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 		return rollout.Result{Error: err.Error()}
 	}
 	ownCalls := a.trackCalls(req.PrimaryCalls)
+	restores := false
+	if a.child != nil {
+		a.recordBaseline(ctx, cfg)
+		restores = a.runsFailedRelease()
+	}
 	result = a.deploy(ctx, cfg, program, pause)
+	if t := a.Roles.Session(); t != nil && restores && result.Error == "" {
+		a.watchRestoredWrites(t)
+	}
 	result.Calls = ownCalls()
 	for _, warning := range []*string{a.daemon.Load(), a.notes.failure.Load()} {
 		if warning != nil {
@@ -136,6 +145,13 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 		}
 	}
 	return result
+}
+
+// runsFailedRelease reports whether the job worker or the application fails, given a current [Supervisor.recordBaseline].
+func (a *Supervisor) runsFailedRelease() bool {
+	worker, _ := a.worker.child.State()
+	responds := a.isHealthy() && a.lastStatus.Load() < http.StatusInternalServerError
+	return worker.Failures > 0 || !responds
 }
 
 // awaitMigrations waits while "lsnode once" runs a command for the application, because stopping the application would
@@ -175,9 +191,6 @@ func deployEvent(r rollout.Result) events.Event {
 // calls pause between its checks, and gives up if that fails.
 func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program child.Program, pause func() error) rollout.Result {
 	result := rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
-	if a.child != nil {
-		a.recordBaseline(ctx, cfg)
-	}
 	// The job worker may have taken long to stop, and the application may have started again meanwhile.
 	if err := a.awaitMigrations(pause); err != nil {
 		return rollout.Result{Error: err.Error()}

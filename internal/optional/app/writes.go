@@ -24,6 +24,7 @@ type writeResults struct {
 	epoch             uint64
 	succeeded, failed int
 	proven            bool            // a request has succeeded in a process that was started for this term
+	restored          bool            // the counts start at the restoration of a release, and so does the process
 	changed           notify.Notifier // notified after a failure, and when proven is set
 }
 
@@ -39,13 +40,13 @@ func (w *writeResults) record(epoch uint64, status int, restarted bool) {
 	defer w.mu.Unlock()
 	if epoch > w.epoch {
 		w.epoch, w.succeeded, w.failed = epoch, 0, 0
-		w.proven = false
+		w.proven, w.restored = false, false
 	}
 	switch {
 	case epoch < w.epoch:
 	case status < http.StatusBadRequest:
 		w.succeeded++
-		if restarted && !w.proven {
+		if (restarted || w.restored) && !w.proven {
 			w.proven = true
 			w.changed.Notify()
 		}
@@ -152,14 +153,7 @@ func (a *Supervisor) AwaitRecovery(t *role.Session) (at time.Time, falseAlarm bo
 	if a.intent.kept.Load() == epoch && !a.restarting.Load() && a.migrations.Load() == 0 {
 		excused = a.restartKept(t.Ctx, epoch)
 	}
-	ctx, dismiss := context.WithCancel(t.Ctx)
-	defer dismiss()
-	if a.writes.awaitFailures(t, excused+maxFailedWrites) {
-		a.Shared.Logger.Error("write requests fail with status 500, and nothing has been committed since the promotion; " + WritesRemedy)
-		a.writesFail.Store(&failingTerm{t, dismiss})
-		defer a.writesFail.Store(nil)
-	}
-	proven := a.writes.awaitProof(ctx, t)
+	proven := a.watchWrites(t, excused)
 	if committed(t) {
 		at = t.First.At
 	} else if proven {
@@ -168,10 +162,34 @@ func (a *Supervisor) AwaitRecovery(t *role.Session) (at time.Time, falseAlarm bo
 	return at, proven && a.pid() == failing
 }
 
+// watchWrites makes failed writes, beyond the excused number, a problem. It returns the result of [writeResults.awaitProof].
+func (a *Supervisor) watchWrites(t *role.Session, excused int) (proven bool) {
+	ctx, dismiss := context.WithCancel(t.Ctx)
+	defer dismiss()
+	if a.writes.awaitFailures(t, excused+maxFailedWrites) {
+		a.Shared.Logger.Error("write requests fail with status 500, and nothing is committed; " + WritesRemedy)
+		failing := &failingTerm{t, dismiss}
+		a.writesFail.Store(failing)
+		defer a.writesFail.CompareAndSwap(failing, nil)
+	}
+	return a.writes.awaitProof(ctx, t)
+}
+
+// watchRestoredWrites counts failed writes as if the term t had just begun, because a restored release may not fit the schema
+// that the failed one has left. The goroutine exits with the term at the latest.
+func (a *Supervisor) watchRestoredWrites(t *role.Session) {
+	w := &a.writes
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.epoch, w.succeeded, w.failed = uint64(t.Epoch), 0, 0
+	w.proven, w.restored = false, true
+	go a.watchWrites(&role.Session{Session: t.Session, Ctx: t.Ctx, First: t.First.Next()}, 0)
+}
+
 // failingTerm is a term whose failed writes are a problem until its first commit.
 type failingTerm struct {
 	session *role.Session
-	dismiss context.CancelFunc // ends [Supervisor.AwaitRecovery]
+	dismiss context.CancelFunc // ends [Supervisor.watchWrites]
 }
 
 // pid returns the ID of the application's process, or 0 if lsnode runs none.

@@ -35,6 +35,7 @@ func (s *Session) Within(ctx context.Context) (context.Context, context.CancelFu
 // FirstWrite records when the first application commit of a term was captured.
 type FirstWrite struct {
 	done atomic.Bool
+	next atomic.Pointer[FirstWrite] // see [FirstWrite.Next]
 	// At is the time at which the term's first commit was captured. Read it only after Captured is closed.
 	At time.Time
 	// Captured is closed once lsnode has read the first application commit of this term as primary.
@@ -44,9 +45,19 @@ type FirstWrite struct {
 // NewFirstWrite returns a FirstWrite for a new term.
 func NewFirstWrite() *FirstWrite { return &FirstWrite{Captured: make(chan struct{})} }
 
-// Record signals that the primary has seen the first application commit of its term, and saves the time. Later
-// calls do nothing.
+// Next returns a FirstWrite for the term's first commit from now on. Its callers must not overlap.
+func (f *FirstWrite) Next() *FirstWrite {
+	if next := f.next.Load(); next == nil || next.done.Load() {
+		f.next.Store(NewFirstWrite())
+	}
+	return f.next.Load()
+}
+
+// Record signals that the primary has seen an application commit of its term. Only the first call saves the time.
 func (f *FirstWrite) Record() {
+	if next := f.next.Load(); next != nil {
+		next.Record()
+	}
 	if f.done.Load() || !f.done.CompareAndSwap(false, true) {
 		return
 	}
