@@ -28,6 +28,7 @@ type Code string
 const (
 	CodeVoteUnreachable Code = "vote-unreachable" // a host cannot use the archive's vote
 	CodeMissingFlag     Code = "missing-flag"     // see [MissingFlag]
+	CodeFailedRelease   Code = "failed-release"   // a successor has the settings whose deploy has failed on the primary
 	CodeFailedWrites    Code = "failed-writes"    // write requests fail since a promotion or a restored release
 	CodeAwaitsVolume    Code = "awaits-volume"    // the database's volume is not mounted
 	CodeNeedsOperator   Code = "needs-operator"   // the database stays refused until an operator acts

@@ -137,6 +137,8 @@ type Node struct {
 	// Each is omitted if the node is known to have no such process.
 	Application ApplicationState `json:"application,omitempty"`
 	JobWorker   ApplicationState `json:"job_worker,omitempty"`
+	// ReleaseDir is the node's last known --exec-dir, with its links resolved. Older versions never report it.
+	ReleaseDir string `json:"release_dir,omitempty"`
 }
 
 // Problem is the reason why a read replica does not serve current data.

@@ -39,6 +39,8 @@ type Exchange struct {
 	// ArchiveChanged is notified when the result of [Exchange.Archive] may have changed.
 	ArchiveChanged notify.Notifier
 
+	republished notify.Notifier // notified by [Exchange.Publish]
+
 	storing     vtime.Mutex // held while the declarations are updated and written; guards the next two fields
 	stored      Declarations
 	storeFailed bool
@@ -56,6 +58,7 @@ type Exchange struct {
 	response     api.Settings // the primary's last response to this node
 	responseAt   time.Time
 	gaps         gaps
+	releases     releases
 	olderProxies []string // according to that response; see [predatingReplicaPaths]
 
 	yielding        []string // see yieldingMembers
@@ -65,6 +68,7 @@ type Exchange struct {
 // response is the primary's response to a [Report].
 type response struct {
 	api.Settings
+	releases
 	Declarations Declarations `json:"declarations,omitempty"`
 	Yielding     []string     `json:"yielding,omitempty"` // see [yielding]
 	// PredateReplicaPaths is the result of [predatingReplicaPaths]. Older versions omit it.
@@ -94,6 +98,7 @@ func (e *Exchange) Publish(c config.Config, release, withoutTool string) {
 	e.composeLocked()
 	e.mu.Unlock()
 	e.learn(nil)
+	e.republished.Notify()
 }
 
 // withRelease returns the report for a configuration and the application's release.
@@ -158,7 +163,7 @@ func (e *Exchange) Handle(_ context.Context, from string, body []byte) (any, err
 		e.reportsLocked()[from] = received{r, time.Now()}
 	}
 	e.mu.Unlock()
-	return response{e.compare(), declared, e.yieldingMembers(), predatingReplicaPaths(e.Members())}, nil
+	return response{e.compare(), e.currentReleases(), declared, e.yieldingMembers(), predatingReplicaPaths(e.Members())}, nil
 }
 
 // compare returns this primary's comparison of the members' settings.
@@ -195,7 +200,7 @@ func (e *Exchange) Run(ctx context.Context, checkApplication func(context.Contex
 		logged []api.SettingDifference
 	)
 	for {
-		changed := e.roles.Cluster.Changed()
+		changed, republished := e.roles.Cluster.Changed(), e.republished.Next()
 		e.learn(nil)
 		e.probeApplication(ctx, checkApplication)
 		e.mu.Lock()
@@ -218,6 +223,7 @@ func (e *Exchange) Run(ctx context.Context, checkApplication func(context.Contex
 		}
 		select {
 		case <-changed:
+		case <-republished:
 		case <-coalesce.After(tick):
 		case <-ctx.Done():
 			return nil
@@ -240,7 +246,7 @@ func (e *Exchange) report(ctx context.Context, primary string, r *Report) bool {
 	e.gaps = e.gaps.receive(s.Settings, e.roles.Cluster.State().NameOf(primary), Member{Name: e.roles.Config.Name, Report: r}, time.Now())
 	s.Missing = e.gaps.missing
 	e.response, e.responseAt = s.Settings, time.Now()
-	e.yielding = s.Yielding
+	e.yielding, e.releases = s.Yielding, s.releases
 	e.olderProxies = s.predatingReplicaPaths(e.roles.Cluster.State().NameOf(primary))
 	return true
 }

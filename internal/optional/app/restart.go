@@ -129,15 +129,7 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 		return rollout.Result{Error: err.Error()}
 	}
 	ownCalls := a.trackCalls(req.PrimaryCalls)
-	restores := false
-	if a.child != nil {
-		a.recordBaseline(ctx, cfg)
-		restores = a.runsFailedRelease()
-	}
 	result = a.deploy(ctx, cfg, program, pause)
-	if t := a.Roles.Session(); t != nil && restores && result.Error == "" {
-		a.watchRestoredWrites(t)
-	}
 	result.Calls = ownCalls()
 	for _, warning := range []*string{a.daemon.Load(), a.notes.failure.Load()} {
 		if warning != nil {
@@ -189,8 +181,13 @@ func deployEvent(r rollout.Result) events.Event {
 
 // deploy restarts the application and then starts the job worker, which [Supervisor.Restart] has stopped. It
 // calls pause between its checks, and gives up if that fails.
-func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program child.Program, pause func() error) rollout.Result {
-	result := rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
+func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program child.Program, pause func() error) (result rollout.Result) {
+	result = rollout.Result{Skipped: "the application is not running there; its next start uses the new settings"}
+	restores := false
+	if a.child != nil {
+		a.recordBaseline(ctx, cfg)
+		restores = a.runsFailedRelease()
+	}
 	// The job worker may have taken long to stop, and the application may have started again meanwhile.
 	if err := a.awaitMigrations(pause); err != nil {
 		return rollout.Result{Error: err.Error()}
@@ -202,6 +199,14 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 	}
 	a.settings.Store(&cfg)
 	defer a.noteDeploy()()
+	defer func() {
+		if t := a.Roles.Session(); t != nil {
+			a.OnPrimaryDeploy(cfg, result.Error != "")
+			if restores && result.Error == "" {
+				a.watchRestoredWrites(t)
+			}
+		}
+	}()
 	a.onSettings()
 	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
 	if a.child != nil {

@@ -20,6 +20,8 @@ import (
 type Supervisor struct {
 	*role.Roles
 	Commands *onprimary.Registry // of "lsnode on-primary"
+	// OnPrimaryDeploy receives the settings and the outcome of each deploy that ends on the primary. Set it before [Supervisor.Run].
+	OnPrimaryDeploy func(cfg config.Config, failed bool)
 
 	onSettings func() // see [NewSupervisor]
 	fresh      bool   // the node started with an archive, but without a cluster

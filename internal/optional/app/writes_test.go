@@ -76,3 +76,44 @@ func TestFailedWritesAreAProblemOnlyBeforeTheFirstCommit(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedWritesAreAProblemAgainAfterARestoredRelease(t *testing.T) {
+	const commit, accept, restore = -1, -2, -3
+	for name, c := range map[string]struct {
+		events  []int // HTTP statuses, or the constants above
+		problem bool
+	}{
+		"several failures":        {[]int{restore, 500, 500, 500}, true},
+		"failed release's errors": {[]int{500, 500, 500, restore, 500, 500}, false},
+		"earlier success":         {[]int{200, restore, 500, 500, 500}, true},
+		"broken page":             {[]int{restore, commit, 500, 500, 500}, false},
+		"scanner after a visitor": {[]int{restore, 200, 500, 500, 500}, false},
+		"repaired":                {[]int{restore, 500, 500, 500, commit}, false},
+		"accepted":                {[]int{restore, 500, 500, 500, accept, 500, 500, 500}, false},
+		"second failed deploy":    {[]int{restore, 500, 500, 500, commit, restore, 500, 500, 500}, true},
+		"repaired after two":      {[]int{restore, 500, 500, 500, restore, 500, 500, 500, commit}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newLoneSupervisor(&role.Roles{Config: &config.Config{}, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})
+			session := term(t.Context(), 5)
+			session.First = role.NewFirstWrite()
+			session.First.Record() // the failed release's migration
+			for _, event := range c.events {
+				switch event {
+				case commit:
+					session.First.Record()
+				case accept:
+					a.ClearFailedWrites()
+				case restore:
+					a.watchRestoredWrites(session)
+				default:
+					a.recordWrite(5, event)
+				}
+				synctest.Wait()
+			}
+			if got := a.Faults().WritesFail; got != c.problem {
+				t.Errorf("%s: problem = %t, want %t", name, got, c.problem)
+			}
+		})
+	}
+}

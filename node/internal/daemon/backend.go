@@ -28,7 +28,7 @@ func (n *Node) Status(context.Context) api.Status {
 	}
 	primary := n.roles.Primary()
 	report.Primary, report.Awaits = s.Nodes[primary].Name, s.Nodes[n.cluster.Awaits()].Name
-	voters := n.cluster.Voters()
+	voters, releaseDirs := n.cluster.Voters(), n.settings.ReleaseDirs()
 	for _, m := range s.Members() {
 		gossiped, _ := n.cluster.Gossip(m.ID)
 		var application, worker api.ApplicationState
@@ -41,7 +41,7 @@ func (n *Node) Status(context.Context) api.Status {
 			Version: n.cluster.Version(m.ID), DiskFull: n.cluster.Alive(m.ID) && gossiped.DiskFull,
 			NoPromote: m.NoPromote || m.Witness, NoUDP: n.cluster.GossipBlocked(m.ID),
 			ReadReplica: m.Nonvoter, Ephemeral: m.Ephemeral, Problem: api.Problem(gossiped.Problem),
-			Application: application, JobWorker: worker,
+			Application: application, JobWorker: worker, ReleaseDir: releaseDirs[m.ID],
 		})
 	}
 	report.Timing = status.Timing(n.cluster.Timing(), s)
@@ -71,8 +71,8 @@ func (n *Node) Status(context.Context) api.Status {
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
 		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
-		BadGateways: n.proxies.BadGateways(),
-		Renamed:     n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
+		BadGateways: n.proxies.BadGateways(), FailedReleases: n.settings.FailedReleases(),
+		Renamed: n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
 		RecoveredReplica:  n.recoveredReplica,
 		ReplacedByWitness: n.hostsReplacedByWitness(),
 	})

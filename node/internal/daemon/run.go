@@ -232,6 +232,7 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.archive = archiving.NewCurrent(local, seals, n.settings)
 	n.vote.Start(local, n.cluster, n.archive)
 	n.app = app.NewSupervisor(n.roles, execEnv, n.publishSettings)
+	n.app.OnPrimaryDeploy = n.settings.NoteDeploy
 	n.proxies = app.NewProxies(n.app, tracker, n.Sync)
 	n.proxies.Transferred = n.handover.Transferred
 	n.deployer = app.NewDeployer(n.app)

@@ -45,6 +45,9 @@ func writeNodes(b *strings.Builder, p palette, st api.Status) {
 	if slices.ContainsFunc(nodes, func(n api.Node) bool { return reported(n.JobWorker) }) {
 		columns = append(columns, "WORKER")
 	}
+	if slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ReleaseDir != "" }) {
+		columns = append(columns, "RELEASE")
+	}
 	if slices.ContainsFunc(nodes, func(n api.Node) bool { return rank(n) == 2 }) {
 		columns = append(columns, "PROBLEM")
 	}
@@ -91,7 +94,8 @@ func writeNodes(b *strings.Builder, p palette, st api.Status) {
 func nodeRow(columns []string, n api.Node, st api.Status) (row []string) {
 	cells := map[string]string{
 		"NODE": n.Name, "VOTER": yesNo(n.Voter), "ALIVE": yesNo(n.Alive), "VERSION": n.Version, "ADDRESS": n.Address,
-		"HTTP": n.HTTP, "APPLICATION": string(n.Application), "WORKER": string(n.JobWorker), "PROBLEM": describeProblem(n, st),
+		"HTTP": n.HTTP, "APPLICATION": string(n.Application), "WORKER": string(n.JobWorker), "RELEASE": n.ReleaseDir,
+		"PROBLEM": describeProblem(n, st),
 	}
 	if n.Alive { // The role of a node that does not respond is unknown.
 		cells["ROLE"] = string(n.Role)
