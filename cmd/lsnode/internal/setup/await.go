@@ -187,11 +187,7 @@ func awaitComparison(ctx context.Context, status func(context.Context) (api.Stat
 
 // finalRefusal returns an error if the running node refuses a configured database until the operator acts.
 func (h host) finalRefusal(ctx context.Context, cfg node.Config) error {
-	client, err := api.LocalClient(cfg.DataDir)
-	if err != nil {
-		return nil
-	}
-	st, _ := client.Status(ctx) // a node that does not respond has refused nothing
+	st, _ := localStatus(ctx, cfg.DataDir) // a node that does not respond has refused nothing
 	for _, db := range st.Databases {
 		configured := slices.ContainsFunc(cfg.Databases, func(d node.Database) bool { return d.Name == db.Name })
 		final := cmp.Or(db.ErrorCode, phrases.ErrorCode(db.Error)) == api.CodeNeedsOperator

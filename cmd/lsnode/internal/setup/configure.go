@@ -157,7 +157,7 @@ func (v view) carryOut(ctx context.Context, plan servicePlan) (d *deployment, er
 		summary = v.preview(plan)
 	} else {
 		notices = v.scopeNotice(plan) + v.sandboxNotice(plan)
-		apply := v.applyWithWayBack
+		apply := v.apply
 		if checkLater {
 			apply = v.applyAndCheckMember
 		}
@@ -255,18 +255,13 @@ func (v view) nextCommand() string {
 	return "to wait until the service is ready, run \"lsnode setup --await\"\n"
 }
 
-// applyWithWayBack calls [view.apply], and adds the way back from a first --exec to its error.
-func (v view) applyWithWayBack(ctx context.Context, p servicePlan) (summary string, err error) {
-	summary, err = v.apply(ctx, p)
-	return summary, v.withWayBack(err, v.settings)
-}
-
 // apply installs the planned configuration of the lsnode systemd service, and returns a summary for the user.
 // If only the application's settings or variables have changed, it restarts just the application where possible.
 //
 // Without --node-only, apply also completes an application restart that an earlier "lsnode setup" left
-// unfinished.
+// unfinished. An error includes the way back from a first --exec.
 func (v view) apply(ctx context.Context, p servicePlan) (summary string, err error) {
+	defer func() { err = v.withWayBack(err, v.settings) }()
 	for _, dir := range p.dirs {
 		if err := p.account.EnsureDir(dir); err != nil {
 			return "", err
@@ -287,7 +282,7 @@ func (v view) apply(ctx context.Context, p servicePlan) (summary string, err err
 	if p.deployTo != nil {
 		restarted, err := v.deploy(ctx, p)
 		if !restarted {
-			return summary + v.standbyAdvice(p.config, p.deployTo.name), err
+			return summary + v.standbyAdvice(p.config, p.deployTo.Node), err
 		}
 		return summary + "; restarted the application", errors.Join(err, v.removeWayBack())
 	}

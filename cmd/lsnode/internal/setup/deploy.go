@@ -30,17 +30,11 @@ func (h host) standbyAdvice(cfg node.Config, name string) string {
 	return fmt.Sprintf(`; to test the application on this standby, run "lsnode drill --switchover%s"`, asFlags("to", h.cli.Printable(name)))
 }
 
-// deployTarget is a running node that can restart its application.
-type deployTarget struct {
-	name        string
-	runsProgram bool // false on a standby, which only stores the settings
-}
-
-// findDeployTarget returns the local node if a restart of its application is enough to apply the plan, and the node responds
+// findDeployTarget returns the local node's status if a restart of its application is enough to apply the plan, and the node responds
 // and knows a primary. Otherwise it returns nil. It waits for an election, which the setup of another host may have caused.
 //
 // It refuses a plan that would interrupt another deploy, whether by restarting the application or the node.
-func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *deployTarget, refusal error) {
+func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *api.Status, refusal error) {
 	isDeploy, restartsNode := v.isDeploy(p), v.needsRestart(p.files())
 	client, err := api.LocalClient(v.dataDir())
 	if err != nil || !(isDeploy || restartsNode) {
@@ -48,7 +42,6 @@ func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *deployTar
 	}
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	runs := func(p *api.Application) bool { return p != nil && p.State != api.ApplicationStopped }
 	for {
 		st, err := client.Status(ctx)
 		switch process := cmp.Or(st.Application, st.JobWorker); {
@@ -59,7 +52,7 @@ func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *deployTar
 		case process == nil, !isDeploy:
 			return nil, nil
 		case st.Primary != "":
-			return &deployTarget{name: st.Node, runsProgram: runs(st.Application) || runs(st.JobWorker)}, nil
+			return &st, nil
 		default:
 			refusal = nil
 		}
@@ -75,7 +68,7 @@ func (p servicePlan) release() release { return release{p.configFile.Text, p.env
 // deploy applies a plan that changes only the application's settings and variables, and restores the previous ones if the
 // application does not become healthy. If no application runs on the node, as on a standby, restarted is false.
 func (v view) deploy(ctx context.Context, p servicePlan) (restarted bool, err error) {
-	d := deployment{view: v, planned: p, node: p.deployTo.name,
+	d := deployment{view: v, planned: p, node: p.deployTo.Node,
 		previous: release{cmp.Or(v.installed.previous, v.settings.text), v.installed.previousEnv}}
 	if restarted, err = d.restartApplication(p.release()); err != nil {
 		return false, d.goBack(ctx, err)

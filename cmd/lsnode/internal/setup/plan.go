@@ -31,8 +31,8 @@ type servicePlan struct {
 	environment string // the text of the new environment file, with the service's command
 	// applicationEnv is true if the node reads none of the variables that the plan changes.
 	applicationEnv bool
-	// deployTo is the running node if a restart of its application is enough to apply the plan, and otherwise nil.
-	deployTo *deployTarget
+	// deployTo is the running node's status if a restart of its application is enough to apply the plan, and otherwise nil.
+	deployTo *api.Status
 }
 
 // files returns all planned files, in the order of their installation.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/node/api"
 )
 
 // preview returns the result of --check. Its second line names the settings that would change, and its third the process
@@ -20,8 +21,9 @@ func (v view) preview(p servicePlan) string {
 		changes = "would change nothing"
 	}
 	restart := "would restart nothing"
+	runs := func(p *api.Application) bool { return p != nil && p.State != api.ApplicationStopped } // a standby only stores the settings
 	switch {
-	case p.deployTo != nil && p.deployTo.runsProgram:
+	case p.deployTo != nil && (runs(p.deployTo.Application) || runs(p.deployTo.JobWorker)):
 		restart = "would restart the application"
 	case p.deployTo != nil:
 	case !systemd.Active():

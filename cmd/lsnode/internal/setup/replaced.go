@@ -62,7 +62,7 @@ func (v view) applyAndCheckMember(ctx context.Context, p servicePlan) (summary s
 	if err != nil {
 		return "", err
 	}
-	if summary, err = v.applyWithWayBack(ctx, v.planWithoutNewPeers(ctx, p)); err != nil {
+	if summary, err = v.apply(ctx, v.planWithoutNewPeers(ctx, p)); err != nil {
 		return "", err
 	}
 	st, responds := awaitStart(ctx, p.config.DataDir)
