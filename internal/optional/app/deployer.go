@@ -5,10 +5,11 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/optional/app/rollout"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
-	"github.com/lsnode/lsnode/node/api"
 )
 
 // RPC methods for "lsnode restart-app". Versions of lsnode without that command respond with
@@ -35,11 +36,8 @@ var _ rollout.Cluster = (*Deployer)(nil)
 // NewDeployer returns the Deployer of the node that a belongs to.
 func NewDeployer(a *Supervisor) *Deployer { return &Deployer{app: a} }
 
-// The reply type is the response format of two RPCs that "lsnode restart-app" uses. One RPC takes the
-// cluster-wide restart lock, and the other checks that a node can restart its application.
-//
-// A node refuses by setting the Refusal field. Returning an RPC error instead would clutter the user's message
-// with RPC details.
+// reply is the response to methodLock and methodCheck. A node refuses by setting Refusal, because an RPC error would clutter
+// the user's message with RPC details.
 type reply struct {
 	HasApplication bool   `json:"hasApplication,omitempty"`
 	Refusal        string `json:"refusal,omitempty"`
@@ -54,23 +52,13 @@ func replyOf(has bool, err error) reply {
 
 // Handle registers the RPC methods. Call it after [Proxies.Open] and before [Supervisor.Run].
 func (d *Deployer) Handle() {
-	d.handle(methodLock, func(body []byte) (any, error) {
-		var req rollout.LockRequest
-		if err := rpc.Decode(body, &req); err != nil {
-			return nil, err
-		}
-		return replyOf(false, d.lock.Apply(req, d.app.epoch())), nil
-	})
-	d.handle(methodCheck, func([]byte) (any, error) { return replyOf(d.app.CheckRestart()), nil })
-	d.handle(methodStatus, func([]byte) (any, error) { return d.app.candidate(), nil })
-	d.handle(methodOrigins, func([]byte) (any, error) { return d.app.origins.list(), nil })
-	d.handle(methodWaiting, func([]byte) (any, error) { return d.app.waiting(), nil })
-	d.handle(methodFailed, func([]byte) (any, error) { return d.app.failedTask(), nil })
-	d.handle(methodRestart, func(body []byte) (any, error) {
-		var req rollout.Restart
-		if err := rpc.Decode(body, &req); err != nil {
-			return nil, err
-		}
+	handle(d, methodLock, func(req rollout.LockRequest) reply { return replyOf(false, d.lock.Apply(req, d.app.epoch())) })
+	handle(d, methodCheck, func(member.Empty) reply { return replyOf(d.app.CheckRestart()) })
+	handle(d, methodStatus, func(member.Empty) Candidate { return d.app.candidate() })
+	handle(d, methodOrigins, func(member.Empty) []origin { return d.app.origins.list() })
+	handle(d, methodWaiting, func(member.Empty) string { return d.app.waiting() })
+	handle(d, methodFailed, func(member.Empty) state.Task { return d.app.failedTask() })
+	handle(d, methodRestart, func(req rollout.Restart) rollout.Result {
 		result := d.app.Restart(req, func() error {
 			if !req.OneHost && d.app.Cluster.State().Primary.Epoch > req.Epoch {
 				return rollout.ErrPrimaryChanged
@@ -79,19 +67,19 @@ func (d *Deployer) Handle() {
 		})
 		d.app.warnOfOtherFiles(&result)
 		result.Stopping = d.app.running.Err() != nil
-		return result, nil
+		return result
 	})
 }
 
 // handle registers an RPC method that only cluster members may call. The serve function gets no context, so it
 // continues if the caller disconnects.
-func (d *Deployer) handle(method string, serve func(body []byte) (any, error)) {
-	d.app.Cluster.Server.Handle(method, func(_ context.Context, from string, body []byte) (any, error) {
-		if _, member := d.app.Cluster.State().Nodes[from]; !member {
+func handle[Request, Response any](d *Deployer, method string, serve func(Request) Response) {
+	d.app.Cluster.Server.Handle(method, member.Method(func(_ context.Context, from string, req Request) (any, error) {
+		if _, isMember := d.app.Cluster.State().Nodes[from]; !isMember {
 			return nil, errors.New("the caller is not a member of this cluster")
 		}
-		return serve(body)
-	})
+		return serve(req), nil
+	}))
 }
 
 // Hosts implements [rollout.Cluster].
@@ -125,9 +113,7 @@ func (d *Deployer) Check(ctx context.Context, node string) (bool, error) {
 	return d.ask(ctx, node, methodCheck, struct{}{})
 }
 
-// The ask method sends one of two RPCs of "lsnode restart-app" to a node. methodLock operates the cluster-wide
-// restart lock, and methodCheck asks whether the node can restart its application. If the node refuses, its
-// reason is returned as an error.
+// ask calls a method that responds with a [reply], and returns a refusal as an error.
 func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasApplication bool, err error) {
 	var r reply
 	switch err := d.app.Cluster.Call(ctx, node, method, req, &r); {
@@ -171,9 +157,4 @@ func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart
 func (d *Deployer) Waiting(ctx context.Context, node string) (why string) {
 	_ = d.app.Cluster.Call(ctx, node, methodWaiting, struct{}{}, &why) // older versions lack the method
 	return why
-}
-
-// Run implements [api.AppRestarter].
-func (d *Deployer) Run(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
-	return rollout.Run(ctx, d, d.app.Config.Name, req, report)
 }

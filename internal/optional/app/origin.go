@@ -104,18 +104,16 @@ func (s *origins) borrow(ctx context.Context) (borrowed []origin) {
 
 // peerOrigins returns the origins of the other live nodes, those of the primary first.
 func (a *Supervisor) peerOrigins(ctx context.Context) []origin {
-	hosts, primary := a.Cluster.State().Members(), a.Roles.Primary()
-	lists := make([][]origin, 1+len(hosts))
+	peers, primary := a.LiveDataPeers(), a.Roles.Primary()
+	lists := make([][]origin, 1+len(peers))
 	var calls sync.WaitGroup
-	for i, h := range hosts {
+	for i, id := range peers {
 		list := &lists[1+i]
-		if h.ID == primary {
+		if id == primary {
 			list = &lists[0]
 		}
-		if !h.Witness && h.ID != a.Cluster.Self() && a.Cluster.Alive(h.ID) {
-			// A node that is too old or does not respond contributes nothing.
-			calls.Go(func() { _ = a.Cluster.Call(ctx, h.ID, methodOrigins, struct{}{}, list) })
-		}
+		// A node that is too old or does not respond contributes nothing.
+		calls.Go(func() { _ = a.Cluster.Call(ctx, id, methodOrigins, struct{}{}, list) })
 	}
 	calls.Wait()
 	return slices.Concat(lists...)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/internal/optional/app/once"
+	"github.com/lsnode/lsnode/internal/optional/app/rollout"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -13,7 +14,7 @@ var _ api.AppRestarter = (*Node)(nil)
 
 // RestartApp implements [api.AppRestarter].
 func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
-	return n.deployer.Run(ctx, req, report)
+	return rollout.Run(ctx, n.deployer, n.cfg.Name, req, report)
 }
 
 // recordHandover notes in the data directory that this node gave up the primary role in order to shut down.

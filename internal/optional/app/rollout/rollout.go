@@ -313,23 +313,15 @@ func (r *rollout) sendLock(ctx context.Context, req LockRequest) error {
 // holdLock renews the lock in the background until release is called, even after ctx is done.
 func (r *rollout) holdLock(ctx context.Context) (release func()) {
 	ctx = context.WithoutCancel(ctx)
-	stop, done := make(chan struct{}), make(chan struct{})
-	go func() { // the returned function waits for this goroutine
-		defer close(done)
-		for {
-			select {
-			case <-time.After(renewInterval):
-				// Ignore a failed renewal. The lock is renewed again before the next host is restarted, and a
-				// failure there stops the rolling restart.
-				_ = r.sendLock(ctx, r.lock)
-			case <-stop:
-				return
-			}
+	stopRenewals := background.Run(func(held context.Context) {
+		for backoff.Sleep(held, renewInterval) {
+			// Ignore a failed renewal. The lock is renewed again before the next host is restarted, and a
+			// failure there stops the rolling restart.
+			_ = r.sendLock(ctx, r.lock)
 		}
-	}()
+	})
 	return func() {
-		close(stop)
-		<-done
+		stopRenewals()
 		req := r.lock
 		req.Release = true
 		_ = r.sendLock(ctx, req) // the lock expires if this fails
