@@ -162,7 +162,7 @@ func (a *Supervisor) HasHealthURL() bool {
 // write request shows. It returns false if ctx is done first.
 func (a *Supervisor) AwaitServing(ctx context.Context, epoch uint64) bool {
 	for began := time.Now(); ; {
-		if succeeded, _ := a.writes.in(epoch); succeeded > 0 || a.phase() == lifecycle.Serving && a.CanWrite(epoch) {
+		if a.writes.in(epoch).succeeded > 0 || a.phase() == lifecycle.Serving && a.CanWrite(epoch) {
 			return true
 		}
 		if !backoff.Sleep(ctx, min(max(time.Since(began)/200, minProbeInterval), maxProbeInterval)) {

@@ -35,20 +35,6 @@ type releaseNote struct {
 	id, withoutTool string
 }
 
-// noteDeploy records that "lsnode restart-app" is about to restart the application. The caller must call end
-// when the restart is over.
-func (a *Supervisor) noteDeploy() (end func()) {
-	a.notes.release.Store(nil)
-	a.notes.failure.Store(nil)
-	a.notes.requestedRole.Store(false)
-	deactivate := a.primaryDeploy.begin(a.epoch())
-	a.observeDeploy()
-	return func() {
-		a.observeDeploy()
-		deactivate()
-	}
-}
-
 // NoteRoleRequest records that "lsnode once" requests the primary role. It returns false if that has already happened since
 // the last deploy or the node's start, so that an application in a crash loop cannot cause repeated switchovers.
 func (a *Supervisor) NoteRoleRequest() (first bool) { return !a.notes.requestedRole.Swap(true) }

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 // primaryDeploy records the last deploy during which this node was primary. A deploy that begins on a follower counts from
@@ -53,4 +54,24 @@ func (a *Supervisor) observeDeploy() (firstEpoch uint64, deployed *state.State) 
 func (a *Supervisor) Deployed() *state.State {
 	_, deployed := a.observeDeploy()
 	return deployed
+}
+
+// noteDeploy records that a restart is about to apply cfg. The caller must call end when that restart is over. restores
+// means that the restart replaces a failing release.
+func (a *Supervisor) noteDeploy(cfg config.Config, restores bool) (end func(failed bool)) {
+	a.notes.release.Store(nil)
+	a.notes.failure.Store(nil)
+	a.notes.requestedRole.Store(false)
+	deactivate := a.primaryDeploy.begin(a.epoch())
+	a.observeDeploy()
+	return func(failed bool) {
+		a.observeDeploy()
+		deactivate()
+		if t := a.Roles.Session(); t != nil {
+			a.OnPrimaryDeploy(cfg, failed)
+			if restores && !failed {
+				a.watchRestoredWrites(t)
+			}
+		}
+	}
 }

@@ -198,15 +198,8 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 		return rollout.Result{Error: err.Error()}
 	}
 	a.settings.Store(&cfg)
-	defer a.noteDeploy()()
-	defer func() {
-		if t := a.Roles.Session(); t != nil {
-			a.OnPrimaryDeploy(cfg, result.Error != "")
-			if restores && result.Error == "" {
-				a.watchRestoredWrites(t)
-			}
-		}
-	}()
+	end := a.noteDeploy(cfg, restores)
+	defer func() { end(result.Error != "") }()
 	a.onSettings()
 	a.worker.child.Restart(child.Program{Command: cfg.ExecPrimary, Dir: program.Dir, Env: program.Env})
 	if a.child != nil {

@@ -18,14 +18,21 @@ const maxFailedWrites = 3
 // responseGrace is how long the response to a write request may take after its commit.
 const responseGrace = time.Second
 
-// writeResults counts the local application's responses to the write requests of the latest term.
-type writeResults struct {
-	mu                sync.Mutex
+// writeCounts describes the local application's responses to write requests, since a term began or a release was restored.
+type writeCounts struct {
 	epoch             uint64
 	succeeded, failed int
-	proven            bool            // a request has succeeded in a process that was started for this term
-	restored          bool            // the counts start at the restoration of a release, and so does the process
-	changed           notify.Notifier // notified after a failure, and when proven is set
+	restored          bool // the counts start at the restoration of a release, and so does the process
+	// proven means that a request has succeeded in a process that was started for this term. That process has no read-only
+	// connection, so the failed requests probably come from a scanner or a broken page.
+	proven bool
+}
+
+// writeResults holds the latest writeCounts. It is safe for concurrent use.
+type writeResults struct {
+	mu sync.Mutex
+	writeCounts
+	changed notify.Notifier // notified after a failure, and when proven is set
 }
 
 // recordWrite counts the application's response to a write request.
@@ -39,8 +46,7 @@ func (w *writeResults) record(epoch uint64, status int, restarted bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if epoch > w.epoch {
-		w.epoch, w.succeeded, w.failed = epoch, 0, 0
-		w.proven, w.restored = false, false
+		w.writeCounts = writeCounts{epoch: epoch}
 	}
 	switch {
 	case epoch < w.epoch:
@@ -56,28 +62,21 @@ func (w *writeResults) record(epoch uint64, status int, restarted bool) {
 	}
 }
 
-func (w *writeResults) in(epoch uint64) (succeeded, failed int) {
+// in returns the counts of the given epoch.
+func (w *writeResults) in(epoch uint64) writeCounts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if epoch != w.epoch {
-		return 0, 0
+		return writeCounts{}
 	}
-	return w.succeeded, w.failed
+	return w.writeCounts
 }
 
-// provenIn reports whether the application is known to work in a term. It has no read-only connection and serves write
-// requests, so the failed ones probably come from a scanner or a broken page.
-func (w *writeResults) provenIn(epoch uint64) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return epoch == w.epoch && w.proven
-}
-
-// awaitProof waits until provenIn holds or ctx is done. After a commit, it waits only for that request's response.
+// awaitProof waits until the application is proven to work, or ctx is done. After a commit, it waits only for that request's response.
 func (w *writeResults) awaitProof(ctx context.Context, t *role.Session) bool {
 	captured := t.First.Captured
 	var expired <-chan time.Time
-	for changed := w.changed.Next(); !w.provenIn(uint64(t.Epoch)); {
+	for changed := w.changed.Next(); !w.in(uint64(t.Epoch)).proven; {
 		select {
 		case <-changed:
 			changed = w.changed.Next()
@@ -95,11 +94,11 @@ func (w *writeResults) awaitProof(ctx context.Context, t *role.Session) bool {
 
 // excused returns the number of failed requests in a term, if they would be a problem without the proof.
 func (w *writeResults) excused(t *role.Session) int {
-	if t == nil || committed(t) || !w.provenIn(uint64(t.Epoch)) {
+	if t == nil || committed(t) {
 		return 0
 	}
-	if _, failed := w.in(uint64(t.Epoch)); failed >= maxFailedWrites {
-		return failed
+	if c := w.in(uint64(t.Epoch)); c.proven && c.failed >= maxFailedWrites {
+		return c.failed
 	}
 	return 0
 }
@@ -119,11 +118,11 @@ func committed(t *role.Session) bool {
 func (w *writeResults) awaitFailures(t *role.Session, count int) bool {
 	for {
 		changed := w.changed.Next()
-		_, failed := w.in(uint64(t.Epoch))
-		if committed(t) || w.provenIn(uint64(t.Epoch)) {
+		counts := w.in(uint64(t.Epoch))
+		if committed(t) || counts.proven {
 			return false
 		}
-		if failed >= count {
+		if counts.failed >= count {
 			return true
 		}
 		select {
@@ -178,11 +177,9 @@ func (a *Supervisor) watchWrites(t *role.Session, excused int) (proven bool) {
 // watchRestoredWrites counts failed writes as if the term t had just begun, because a restored release may not fit the schema
 // that the failed one has left. The goroutine exits with the term at the latest.
 func (a *Supervisor) watchRestoredWrites(t *role.Session) {
-	w := &a.writes
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.epoch, w.succeeded, w.failed = uint64(t.Epoch), 0, 0
-	w.proven, w.restored = false, true
+	a.writes.mu.Lock()
+	defer a.writes.mu.Unlock()
+	a.writes.writeCounts = writeCounts{epoch: uint64(t.Epoch), restored: true}
 	go a.watchWrites(&role.Session{Session: t.Session, Ctx: t.Ctx, First: t.First.Next()}, 0)
 }
 
@@ -221,6 +218,5 @@ func (a *Supervisor) restartKept(ctx context.Context, epoch uint64) (failed int)
 		"it probably needs --exec-restart promote")
 	defer a.pause(ctx, restartDrainTimeout)()
 	a.child.Want(child.Goal{Runs: true, Epoch: epoch})
-	_, failed = a.writes.in(epoch)
-	return failed
+	return a.writes.in(epoch).failed
 }
