@@ -184,9 +184,6 @@ func (c *setupCmd) configure(a *app, s *setup.Service, k *kong.Context) error {
 	if err := c.loadSecrets(a, &r); err != nil {
 		return err
 	}
-	if c.Await && !c.Check {
-		return s.ConfigureAndAwait(a.ctx, r)
-	}
 	return s.Configure(a.ctx, r)
 }
 

@@ -51,8 +51,7 @@ func (s *Service) awaitRelease(ctx context.Context, nodeOnly bool, release *app.
 	err = s.await(ctx, cfg, nodeOnly, release)
 	s.reportOutcome(cfg)
 	if err != nil {
-		err = s.endFailedRecovery(ctx, cfg, err)
-		return s.withWayBack(err, s.installed.settings)
+		return s.withWayBack(s.endFailedRecovery(ctx, cfg, err), s.installed.settings)
 	}
 	if !nodeOnly {
 		if st, err := localStatus(ctx, s.dataDir()); err == nil {
@@ -118,10 +117,7 @@ func (s *Service) await(ctx context.Context, cfg node.Config, nodeOnly bool, rel
 		case ctx.Err() != nil:
 			return withJournal(fmt.Errorf("the node is not ready after %s: %w", serviceTimeout, cause))
 		}
-		select {
-		case <-time.After(servicePollInterval):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, servicePollInterval) // the next round reports a timeout
 	}
 }
 

@@ -31,23 +31,16 @@ type Request struct {
 	Witness     bool     // a witness ignores the output of [Service.Export]
 
 	Check    bool // check the request, and change nothing
-	Await    bool // the caller waits for the service afterwards
+	Await    bool // wait for the service afterwards
 	NodeOnly bool // do not change an application that the node already runs
 }
 
 // Configure validates a request and, unless r.Check is set, applies it. It changes the process's working directory to
-// the service's.
+// the service's. With r.Await, it then calls [Service.Await]. If the request starts a new release by restarting the node,
+// and that release fails, Configure restores the previous one or prints the way back.
 func (s *Service) Configure(ctx context.Context, r Request) error {
-	_, err := s.change(ctx, r)
-	return err
-}
-
-// ConfigureAndAwait calls [Service.Configure] and [Service.Await]. If the request starts a new release by restarting the
-// node, and that release fails, it restores the previous one or prints the way back.
-func (s *Service) ConfigureAndAwait(ctx context.Context, r Request) error {
-	r.Await = true
 	d, err := s.change(ctx, r)
-	if err != nil {
+	if err != nil || !r.Await || r.Check {
 		return err
 	}
 	changed, err := Open(s.root, s.cli) // s still describes the earlier files
@@ -68,7 +61,7 @@ func (s *Service) ConfigureAndAwait(ctx context.Context, r Request) error {
 	return changed.Redact(err)
 }
 
-// change is [Service.Configure], and also returns the result of [view.newNodeDeployment].
+// change is [Service.Configure] without the wait, and returns the result of [view.newNodeDeployment].
 func (s *Service) change(ctx context.Context, r Request) (d *deployment, err error) {
 	in, err := s.gather(r)
 	if err != nil {

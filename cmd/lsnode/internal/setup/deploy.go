@@ -111,10 +111,8 @@ func (d *deployment) restartNode(ctx context.Context, r release) error {
 
 // finishDeploy marks a deploy as complete by removing the backups of the previous files.
 func (h host) finishDeploy() error {
-	for _, path := range []string{servicePrevious, servicePreviousEnv} {
-		if err := h.remove(path); err != nil {
-			return err
-		}
+	if err := h.remove(servicePrevious); err != nil {
+		return err
 	}
-	return nil
+	return h.remove(servicePreviousEnv)
 }

@@ -10,7 +10,7 @@
 //
 // A Service and a view never change. If only the application's settings change, apply restarts just the application, and
 // undoes the change if the application fails. [Service.Await] waits until the service works. If other settings change
-// too, apply restarts the node, and [Service.ConfigureAndAwait] restores only the application's settings after a failure.
+// too, apply restarts the node, and a request that waits restores only the application's settings after a failure.
 // In both cases, package app judges the release, and [chooseWayBack] decides what follows a failure.
 //
 // [Service.ExportTo] writes a site file, from which Configure adds a host to the cluster or recovers the cluster. The file

@@ -69,8 +69,8 @@ func TestCheckNamesTheProcessThatWouldRestart(t *testing.T) {
 func TestDeployDuringAnElectionKeepsTheNodeRunning(t *testing.T) {
 	h := newTestHost(t)
 	electing := api.Status{Node: "n1", Application: &api.Application{}}
-	dataDir := serveStatuses(t, electing, api.Status{Node: "n1", Primary: "n2", Application: &api.Application{}})
-	h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v1")})
+	h.configure(Request{User: h.user, Settings: set("data-dir", t.TempDir(), "exec", "v1")})
+	h.replaceStatuses(electing, api.Status{Node: "n1", Primary: "n2", Application: &api.Application{}})
 	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return true, nil }
 	expectText(t, h.configure(Request{Settings: set("exec", "v2")}), "restarted the application")
 	h.expectRestart(false)

@@ -75,7 +75,7 @@ func TestWayBackFromAFailedDeploy(t *testing.T) {
 func TestFailedReleaseIsRestoredButTheNodesSettingsStay(t *testing.T) {
 	var restarts int
 	h := failingHost(t, &restarts, "exec", "start ${SECRET}", "log-bytes", "128MB")
-	err := h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "exec-health", "/up", "log-bytes", "256MB")})
+	err := h.open().Configure(t.Context(), Request{Await: true, Settings: set("exec", "v2", "exec-health", "/up", "log-bytes", "256MB")})
 	expectText(t, err, "keeps failing", "Restored the previous exec, exec-health on this host", "have stayed: log-bytes.")
 	expectText(t, h.read(ConfigFile), "exec: start $${SECRET}", "256MB", "!exec-health", "!128MB")
 	if restarts != 1 || pathExists(h.root+servicePrevious) {
@@ -108,7 +108,7 @@ func TestStandbyIsReadyAlthoughItsWebServerHasNoApplication(t *testing.T) {
 			}
 			return "ready", nil, nil
 		}
-		err := h.open().ConfigureAndAwait(ctx, Request{Settings: set("exec", "v2", "log-bytes", "256MB")})
+		err := h.open().Configure(ctx, Request{Await: true, Settings: set("exec", "v2", "log-bytes", "256MB")})
 		if expire(); (err == nil) != wantReady {
 			t.Errorf("with a %s application: %v", state, err)
 		}
@@ -132,7 +132,7 @@ func TestFailedReleaseIsRestoredIfTheNodeExitsWithIt(t *testing.T) {
 			h.write("/systemctl.exits", strconv.Itoa(maxRestarts), 0o644)
 			return "", nil, errors.New("connection refused")
 		}
-		err := h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB")})
+		err := h.open().Configure(t.Context(), Request{Await: true, Settings: set("exec", "v2", "log-bytes", "256MB")})
 		if wantRestored {
 			expectText(t, err, cause.Error(), "Restored the previous exec on this host", "have stayed: log-bytes.")
 			expectText(t, h.read("/systemctl.starts"), "exec: v2\nexec: v1")
@@ -191,7 +191,7 @@ func TestInterruptedRestoreIsCompletedByTheNextSetup(t *testing.T) {
 	h := failingHost(t, &restarts, "exec", "v1")
 	restart := h.cli.RestartApp
 	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return false, errors.New("interrupted") }
-	expectText(t, h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "log-bytes", "256MB")}), "failed too")
+	expectText(t, h.open().Configure(t.Context(), Request{Await: true, Settings: set("exec", "v2", "log-bytes", "256MB")}), "failed too")
 	h.cli.RestartApp = restart
 	expectText(t, h.configure(Request{Settings: set("exec", "v1")}), "unchanged; restarted the application")
 }
@@ -209,8 +209,8 @@ func TestFailedReleaseStaysIfThePreviousOneMayNotFit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var restarts int
 			h := failingHost(t, &restarts, "exec", "v1", "proxy", ":80=:3000", "db", "app="+dir+"/old.db")
-			change := Request{Settings: set(slices.Concat(c.settings, []string{"exec", "v2"})...), Environment: c.variables}
-			expectText(t, h.open().ConfigureAndAwait(t.Context(), change), "The new release stays, because", c.want, "!-value")
+			change := Request{Await: true, Settings: set(slices.Concat(c.settings, []string{"exec", "v2"})...), Environment: c.variables}
+			expectText(t, h.open().Configure(t.Context(), change), "The new release stays, because", c.want, "!-value")
 			expectText(t, h.read(ConfigFile), "exec: v2")
 			if c.variables != nil {
 				h.expectFile(serviceEnvBeforeRelease, 0o600, "SECRET=earlier-value")
@@ -225,9 +225,9 @@ func TestFailedReleaseStaysIfThePreviousOneMayNotFit(t *testing.T) {
 func TestReleaseStaysAfterATimeoutOrAFirstExec(t *testing.T) {
 	var restarts int
 	h := failingHost(t, &restarts, "exec-primary", "worker")
-	err := h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v1")})
+	err := h.open().Configure(t.Context(), Request{Await: true, Settings: set("exec", "v1")})
 	expectText(t, err, "go back to the settings without --exec", "!Restored")
-	err = h.open().ConfigureAndAwait(t.Context(), Request{Settings: set("exec", "v2", "proxy-hold", "1m")})
+	err = h.open().Configure(t.Context(), Request{Await: true, Settings: set("exec", "v2", "proxy-hold", "1m")})
 	expectText(t, err, "go back to the settings without --exec", "!Restored")
 
 	testenv.Must(t, os.Remove(h.root+serviceBeforeExec))
@@ -237,7 +237,7 @@ func TestReleaseStaysAfterATimeoutOrAFirstExec(t *testing.T) {
 		expire()
 		return "", nil, errors.New("still migrating")
 	}
-	err = h.open().ConfigureAndAwait(ctx, Request{Settings: set("exec", "v3", "proxy-hold", "2m")})
+	err = h.open().Configure(ctx, Request{Await: true, Settings: set("exec", "v3", "proxy-hold", "2m")})
 	expectText(t, err, "not ready after", "lsnode setup --exec v2 --await")
 	expectText(t, h.read(ConfigFile), "exec: v3")
 	if restarts != 0 {
