@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -158,15 +159,15 @@ func (e *Exchange) Handle(_ context.Context, from string, body []byte) (any, err
 	}
 	e.learn(r.Declarations)
 	e.mu.Lock()
-	declared := e.declared
+	declared, known := e.declared, e.releases
 	if !r.Inherits || sameVersions(r.Declarations, declared) { // otherwise the response outdates the report
 		e.reportsLocked()[from] = received{r, time.Now()}
 	}
 	e.mu.Unlock()
-	return response{e.compare(), e.currentReleases(), declared, e.yieldingMembers(), predatingReplicaPaths(e.Members())}, nil
+	return response{e.compare(), known, declared, e.yieldingMembers(), predatingReplicaPaths(e.Members())}, nil
 }
 
-// compare returns this primary's comparison of the members' settings.
+// compare returns this primary's comparison of the members' settings, and notes their release directories.
 func (e *Exchange) compare() api.Settings {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -174,6 +175,10 @@ func (e *Exchange) compare() api.Settings {
 	e.gaps = e.gaps.update(members, e.roles.Config.Name, time.Now())
 	s := compare(members, e.roles.Cluster.Self())
 	s.Missing = e.gaps.missing
+	e.releases.Dirs = map[string]string{}
+	for _, m := range members {
+		e.releases.Dirs[m.ID] = cmp.Or(m.Report, &Report{}).ReleaseDir
+	}
 	return s
 }
 

@@ -47,32 +47,18 @@ func (e *Exchange) NoteDeploy(c config.Config, failed bool) {
 	e.releases.Failed = all[:min(len(all), maxFailedReleases)]
 }
 
-// currentReleases returns the primary's own knowledge, or else its latest response.
-func (e *Exchange) currentReleases() releases {
+// ReleaseDirs returns the members' last known [Report].ReleaseDir, by node ID.
+func (e *Exchange) ReleaseDirs() map[string]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.roles.Session() != nil {
-		e.releases.Dirs = map[string]string{}
-		for _, m := range e.membersLocked() {
-			if m.Report != nil {
-				e.releases.Dirs[m.ID] = m.Report.ReleaseDir
-			}
-		}
-	}
-	return e.releases
+	return e.releases.Dirs
 }
 
-// ReleaseDirs returns the members' last known [Report].ReleaseDir, by node ID.
-func (e *Exchange) ReleaseDirs() map[string]string { return e.currentReleases().Dirs }
-
 // FailedReleases returns, by name, this primary's successors that have the settings of a failed deploy. Each value holds the flags
-// of "lsnode setup" that restore the primary's settings. The result is empty on a follower.
+// of "lsnode setup" that restore the primary's settings. Only the primary has the reports for that.
 func (e *Exchange) FailedReleases() map[string]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.roles.Session() == nil {
-		return nil
-	}
 	found := map[string]string{}
 	for _, m := range successorsOf(e.membersLocked(), e.roles.Cluster.Self()) {
 		for _, failed := range e.releases.Failed {
