@@ -175,7 +175,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 	check := a.healthCheckOf(*a.settings.Load())
 	check.deploy, check.previous = s.Trial, int(a.lastStatus.Load())
 	warning := ""
-	var series errorSeries
+	release := ReleaseCheck{check: check}
 	var borrowedAt time.Time
 	var took time.Duration // by the check that passed
 	defer a.intent.guessUntil.Store(nil)
@@ -199,7 +199,7 @@ func (a *Supervisor) checkApplication(ctx context.Context, s child.State) {
 			check.borrowed, borrowedAt = a.origins.borrow(ctx), time.Now()
 			continue
 		}
-		a.health.Store(&health{run: s.Run, err: err, status: status, broken: series.observe(check, status) == broken})
+		a.health.Store(&health{run: s.Run, err: err, status: status, broken: release.observe(status) == broken})
 		interval := time.Since(s.Since) / 50
 		if lifecycle.Loading(status) { // requests are waiting, and the check costs the application nothing yet
 			interval /= 4

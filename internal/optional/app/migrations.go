@@ -42,11 +42,6 @@ func (a *Supervisor) NoteRoleRequest() (first bool) { return !a.notes.requestedR
 // NoteFailedTask records an attempt of "lsnode once" that has failed on this host, for [once.Primary].
 func (a *Supervisor) NoteFailedTask(t state.Task) { a.notes.failedTask.Store(&t) }
 
-// failedTask returns the last argument of [Supervisor.NoteFailedTask], or the zero value.
-func (a *Supervisor) failedTask() state.Task {
-	return *cmp.Or(a.notes.failedTask.Load(), &state.Task{})
-}
-
 // QueryPrimary returns the result for [once.Host.QueryPrimary].
 func (a *Supervisor) QueryPrimary(ctx context.Context) (p once.Primary, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)

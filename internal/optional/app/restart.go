@@ -157,20 +157,6 @@ func (a *Supervisor) awaitMigrations(pause func() error) error {
 	return nil
 }
 
-// drainForDeploy drains the application's requests, and then waits for a migration that has started meanwhile, as after a
-// crash. It does not resume and drain again, because a failing application could start a migration during every drain.
-func (a *Supervisor) drainForDeploy(ctx context.Context, pause func() error) (resume func(), err error) {
-	if a.child == nil {
-		return func() {}, nil
-	}
-	resume = a.pause(ctx, restartDrainTimeout)
-	if err := a.awaitMigrations(pause); err != nil {
-		resume()
-		return nil, err
-	}
-	return resume, nil
-}
-
 // deployEvent returns the event for the end of a restart. It omits the application's output, which may hold secrets.
 func deployEvent(r rollout.Result) events.Event {
 	if r.Error != "" {
@@ -193,8 +179,13 @@ func (a *Supervisor) deploy(ctx context.Context, cfg config.Config, program chil
 		return rollout.Result{Error: err.Error()}
 	}
 	began := time.Now()
-	resume, err := a.drainForDeploy(ctx, pause)
-	if err != nil {
+	resume := func() {}
+	if a.child != nil {
+		resume = a.pause(ctx, restartDrainTimeout)
+	}
+	// Do not resume and drain again for this wait, because a failing application could start a migration during every drain.
+	if err := a.awaitMigrations(pause); err != nil {
+		resume()
 		return rollout.Result{Error: err.Error()}
 	}
 	a.settings.Store(&cfg)

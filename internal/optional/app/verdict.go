@@ -53,24 +53,21 @@ func (h healthCheck) judge(status int, suspectFor time.Duration) verdict {
 	return broken
 }
 
-// errorSeries measures how long a release has been suspect without interruption.
-type errorSeries struct{ since time.Time }
-
-// observe records a response that has just arrived, and returns the verdict.
-func (s *errorSeries) observe(h healthCheck, status int) verdict {
-	s.since = cmp.Or(s.since, time.Now())
-	v := h.judge(status, time.Since(s.since))
-	if v == pending || v == passed {
-		s.since = time.Time{}
-	}
-	return v
+// ReleaseCheck judges the successive responses of one release. Setup needs its own if the release starts together with its
+// node, which then knows neither of the deploy nor of the previous release's response. The zero value accepts every response.
+type ReleaseCheck struct {
+	check        healthCheck
+	suspectSince time.Time // zero unless the latest verdict was suspect or broken
 }
 
-// ReleaseCheck judges a release that starts together with its node, which then knows neither of the deploy nor of the
-// previous release's response. The zero value accepts every response.
-type ReleaseCheck struct {
-	check  healthCheck
-	series errorSeries
+// observe records a response that has just arrived, and returns the verdict.
+func (c *ReleaseCheck) observe(status int) verdict {
+	c.suspectSince = cmp.Or(c.suspectSince, time.Now())
+	v := c.check.judge(status, time.Since(c.suspectSince))
+	if v == pending || v == passed {
+		c.suspectSince = time.Time{}
+	}
+	return v
 }
 
 // NewReleaseCheck requests the page of cfg's health check from the running release.
@@ -90,7 +87,7 @@ func NewReleaseCheck(ctx context.Context, cfg config.Config) ReleaseCheck {
 }
 
 // Failing reports whether the latest response would fail the release if it lasted.
-func (c *ReleaseCheck) Failing() bool { return !c.series.since.IsZero() }
+func (c *ReleaseCheck) Failing() bool { return !c.suspectSince.IsZero() }
 
 // Poll requests the page, and returns an error for a server error that does not pass. That error wraps [ErrServerError] once
 // the release counts as broken. The node's own health check covers the other responses.
@@ -100,7 +97,7 @@ func (c *ReleaseCheck) Poll(ctx context.Context) error {
 	}
 	status, err := c.check.probe(ctx)
 	switch {
-	case c.series.observe(c.check, status) == broken:
+	case c.observe(status) == broken:
 		return fmt.Errorf("%w: %w", ErrServerError, err)
 	case status >= http.StatusInternalServerError:
 		return err

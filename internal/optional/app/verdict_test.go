@@ -90,12 +90,12 @@ func TestReleaseCheckCondemnsOnlyANewAndLastingServerError(t *testing.T) {
 			if check.Failing() != c.broken {
 				t.Errorf("%+v: Failing() = %t", c, !c.broken)
 			}
-			check.series.since = check.series.since.Add(-errorPatience)
+			check.suspectSince = check.suspectSince.Add(-errorPatience)
 			if explicit {
 				if err := check.Poll(t.Context()); errors.Is(err, ErrServerError) {
 					t.Errorf("%+v: the application has no time to warm up", c)
 				}
-				check.series.since = check.series.since.Add(-warmUpPatience)
+				check.suspectSince = check.suspectSince.Add(-warmUpPatience)
 			}
 			later := check.Poll(t.Context())
 			if (first != nil) != c.waits || errors.Is(first, ErrServerError) || errors.Is(later, ErrServerError) != c.broken {
