@@ -138,11 +138,7 @@ func pollRelease(ctx context.Context, release *app.ReleaseCheck, dataDir string)
 // host would lack as primary, including this host's --db flags, a problem of this host's application, a file with a new
 // name, and a recovery that has replaced the cluster.
 func (h host) statusWarnings(ctx context.Context, dataDir, token string) (text string) {
-	client, err := api.LocalClient(dataDir)
-	if err != nil {
-		return ""
-	}
-	st := awaitComparison(ctx, client.Status)
+	st := awaitComparison(ctx, func(ctx context.Context) (api.Status, error) { return localStatus(ctx, dataDir) })
 	warnings := slices.DeleteFunc(st.Notices, func(f api.Finding) bool { return f.Code != health.CodeInDataDir })
 	for _, f := range st.Problems {
 		ofApplication := f.Kind == health.KindApplication && f.Node == st.Node && f.Code != api.CodeMissingFlag // missing flags follow below

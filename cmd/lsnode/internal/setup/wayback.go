@@ -231,12 +231,10 @@ const serviceBeforeExec = ConfigFile + ".before-exec"
 // that would revert a later change of the databases, the archive or another unrelated setting.
 func (v view) saveWayBack(ctx context.Context, p servicePlan) error {
 	joinsWithExec := v.installed.fresh && !v.installed.member && len(p.config.Peers) > 0
+	hadCopy := v.settings.storedValue("exec") != "" && pathExists(v.path(serviceBeforeExec))
+	obsolete := hadCopy && (slices.ContainsFunc(slices.Concat(p.changed, p.stored), outdatesWayBack) || applicationWorks(ctx, v.dataDir()))
 	switch {
-	case p.config.Exec == "", v.inherited, joinsWithExec:
-		return v.removeWayBack()
-	case v.settings.storedValue("exec") != "" && slices.ContainsFunc(slices.Concat(p.changed, p.stored), outdatesWayBack):
-		return v.removeWayBack()
-	case v.settings.storedValue("exec") != "" && pathExists(v.path(serviceBeforeExec)) && applicationWorks(ctx, v.dataDir()):
+	case p.config.Exec == "", v.inherited, joinsWithExec, obsolete:
 		return v.removeWayBack()
 	case v.settings.storedValue("exec") != "":
 		return nil
