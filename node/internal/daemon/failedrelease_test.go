@@ -2,12 +2,19 @@ package daemon
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // Child processes cannot run in virtual time, so the test reports the deploys itself.
@@ -61,4 +68,61 @@ func TestSuccessorWithAFailedReleaseIsAProblem(t *testing.T) {
 		deploy(l.primary, "/opt/v3")
 		awaitProblem()
 	})
+}
+
+func TestRestoredReleaseThatCannotWriteIsAProblemUntilACommit(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "app.db")
+	dbtest.CreateTable(t, path)
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	}))
+	defer site.Close()
+	const working, broken = "exec sleep 600", "exit 1"
+	front := freeAddress(t)
+	cfg := Config{Name: "n1", DataDir: t.TempDir(), Databases: []Database{{Name: "app", Path: path}}, Exec: working,
+		Proxies: []proxy.Route{{Listen: front, Target: site.Listener.Addr().String()}}}
+	next := cfg
+	cfg.Reread = func() (Config, error) { return next, nil }
+	host := start(t, cfg)
+	host.waitServed("app")
+	n := host.node.Load()
+	host.waitFor("the application", func() bool { return n.app.Status().State == api.ApplicationRunning })
+	deploy := func(command, want string) {
+		t.Helper()
+		next.Exec = command
+		if end := n.RestartApp(t.Context(), api.RestartApp{Timeout: time.Minute}, func(api.RestartStep) {}); end.Step != want {
+			t.Fatalf("the deploy of %q ends with %+v, want %s", command, end, want)
+		}
+	}
+	failWrites := func() {
+		t.Helper()
+		for range 3 {
+			response, err := http.Post("http://"+front, "", nil)
+			testenv.Must(t, err)
+			response.Body.Close()
+		}
+	}
+	reported := func() bool {
+		return slices.ContainsFunc(n.Status(t.Context()).Problems, func(p api.Finding) bool { return p.Code == api.CodeFailedWrites })
+	}
+	var failures []bool
+	n.app.OnPrimaryDeploy = func(_ Config, failed bool) { failures = append(failures, failed) }
+
+	deploy(working, api.RestartDone)
+	failWrites()
+	deploy(broken, api.RestartFailed)
+	if reported() {
+		t.Error("a broken page is a problem after an ordinary deploy")
+	}
+	deploy(working, api.RestartDone)
+	failWrites()
+	host.waitFor("the problem", reported)
+	dbtest.NewApplication(t, path).Insert(1)
+	host.waitFor("the end of the problem", func() bool { return !reported() })
+	if want := []bool{false, true, false}; !slices.Equal(failures, want) {
+		t.Errorf("the deploys are reported as failed: %v, want %v", failures, want)
+	}
 }

@@ -73,6 +73,19 @@ func TestStatusShowsEveryApplication(t *testing.T) {
 	}
 }
 
+func TestStatusShowsEachHostsRelease(t *testing.T) {
+	var b strings.Builder
+	writeNodes(&b, false, api.Status{Nodes: []api.Node{{Name: "v1", Alive: true, ReleaseDir: "/opt/app/v2"}, {Name: "v2", Alive: true}}})
+	var got []string
+	for line := range strings.Lines(b.String()) {
+		words := strings.Fields(line)
+		got = append(got, words[len(words)-1])
+	}
+	if want := []string{"RELEASE", "/opt/app/v2", "-"}; !slices.Equal(got, want) {
+		t.Errorf("the last column is %v, want %v", got, want)
+	}
+}
+
 func TestStatusNamesOtherFailingApplications(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", api.Status{Node: "v1", Primary: "v1", Nodes: []api.Node{
