@@ -13,9 +13,19 @@ var shells = []string{"sh", "ash", "dash", "bash", "ksh", "ksh93", "mksh", "zsh"
 // relays lists the launchers that forward SIGTERM to their only child, and wait for it.
 var relays = []string{"sudo", "su", "runuser"}
 
+// impatientRelays lists the relays that kill their child two seconds after they get SIGTERM. They exit when the child does.
+var impatientRelays = []string{"su", "runuser"}
+
+// RunsShellCommand reports whether the program with the given name runs the argument of its option -c as a shell command.
+func RunsShellCommand(name string) bool {
+	return slices.Contains(shells, name) || name == "su" || name == "runuser"
+}
+
 func isShell(pid int) bool { return slices.Contains(shells, programName(pid)) }
 
 func isRelay(pid int) bool { return slices.Contains(relays, programName(pid)) }
+
+func isImpatient(pid int) bool { return slices.Contains(impatientRelays, programName(pid)) }
 
 // programName returns the name of a process's program, or "" if it has exited. It relies on the command line, because a
 // script's process has the script's name, and the executable of another user's process is hidden.

@@ -3,6 +3,7 @@ package proctree
 import (
 	"errors"
 	"maps"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -42,6 +43,8 @@ type Command struct {
 // shell does not forward it, so the children of a signaled shell get it too, unless they have left the group. That includes a
 // shell to which a launcher such as sudo forwards the signal.
 //
+// The launchers su and runuser would kill their child two seconds after SIGTERM, so that child gets the signal instead.
+//
 // Any other process gets SIGTERM when its parent has exited, because a process manager stops its children in its own way,
 // and a cleanup may run further commands. A server's orphans and a worker's daemons also wait for the first process, which
 // may need them. The helpers that a worker's last job starts in the background wait for the worker's original processes.
@@ -50,7 +53,7 @@ type Stopper struct {
 	command Command
 
 	members    Table     // as of the last refresh
-	terminated Table     // the processes that have got SIGTERM
+	terminated Table     // the processes that have got SIGTERM, or whose child has got it in their place
 	original   Table     // the members when the stop began
 	daemons    Table     // the members that had left their parent and the group when the stop began
 	began      time.Time // when Terminate was first called, or zero
@@ -104,19 +107,32 @@ func (s *Stopper) Terminate() {
 	s.began = time.Now()
 	s.refresh()
 	s.original = maps.Clone(s.members)
+	group := Table{}
 	for pid, p := range s.members {
-		inGroup := p.Group == s.command.First
-		if !inGroup && s.isOrphan(p) {
+		if p.Group == s.command.First {
+			group[pid] = p
+		} else if s.isOrphan(p) {
 			s.daemons[pid] = p
-		} else if inGroup && !s.command.Worker {
-			s.terminated[pid] = p
 		}
 	}
 	switch {
 	case !s.command.Worker:
-		s.signalGroup(syscall.SIGTERM)
+		s.terminateGroup(group)
 	case s.firstRuns():
 		s.terminate(s.command.First)
+	}
+}
+
+// terminateGroup sends SIGTERM to the members of a server's process group, in one call unless a launcher must be spared.
+func (s *Stopper) terminateGroup(group Table) {
+	pids := group.oldestFirst()
+	if !slices.ContainsFunc(pids, func(pid int) bool { return s.recipient(pid) != pid }) {
+		maps.Copy(s.terminated, group)
+		s.signalGroup(syscall.SIGTERM)
+		return
+	}
+	for _, pid := range pids {
+		s.terminate(pid)
 	}
 }
 
@@ -129,6 +145,14 @@ func (s *Stopper) isTerminated(pid int) bool {
 // process cannot be expected to forward the signal.
 func (s *Stopper) terminate(pid int) {
 	if s.isTerminated(pid) {
+		return
+	}
+	if recipient := s.recipient(pid); recipient != pid {
+		for launcher := recipient; launcher != pid; {
+			launcher = s.members[launcher].Parent
+			s.terminated[launcher] = s.members[launcher] // it would forward a second signal
+		}
+		s.terminate(recipient)
 		return
 	}
 	var stranded []int
@@ -146,6 +170,33 @@ func (s *Stopper) terminate(pid int) {
 	for _, descendant := range stranded {
 		s.terminate(descendant)
 	}
+}
+
+// recipient returns the process that gets SIGTERM in place of the given one. That is the process itself, unless the signal
+// would reach su or runuser. If only that launcher may signal its child, two seconds are better than no signal.
+func (s *Stopper) recipient(pid int) int {
+	recipient := pid
+	for launcher := pid; isRelay(launcher); {
+		child, ok := s.youngestChild(launcher)
+		if !ok {
+			break
+		}
+		if isImpatient(launcher) && !errors.Is(syscall.Kill(child, 0), syscall.EPERM) {
+			recipient = child
+		}
+		launcher = child
+	}
+	return recipient
+}
+
+// youngestChild returns the command that a launcher has started. Older children stem from a shell that the launcher has replaced.
+func (s *Stopper) youngestChild(pid int) (child int, ok bool) {
+	for _, child := range slices.Backward(s.members.oldestFirst()) {
+		if s.members[child].Parent == pid {
+			return child, true
+		}
+	}
+	return 0, false
 }
 
 // strandedBelow returns the descendants that a SIGTERM for the given process does not reach, because it ends at a shell.

@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// The scripts of the tests. "./manager" and "./sudo" are shells under other names, and so stand for programs that are no shells.
+// The scripts of the tests. "./manager", "./sudo" and "./su" are shells under other names, and so stand for programs that are
+// no shells.
 var scripts = map[string]string{
 	// job notes each SIGTERM. It exits soon after one, or finishes when the file "finish" exists.
 	"job": `trap 'echo job-signal >>notes; stop=1' TERM; echo ready >>notes
@@ -23,9 +24,11 @@ var scripts = map[string]string{
 	"pool": `trap 'echo pool-signal >>notes; (sleep 0.1; : >finish) &' TERM; ./manager job &
 		until wait; do :; done`,
 	// relay forwards SIGTERM to its command, and waits for it.
-	"relay":    `trap 'kill $!' TERM; "$@" & until wait; do :; done`,
-	"script":   "./manager pool; true",
-	"trapping": "trap : TERM; ./script; true",
+	"relay": `trap 'kill $!' TERM; "$@" & until wait; do :; done`,
+	// impatient kills its command after SIGTERM.
+	"impatient": `trap 'echo launcher-signal >>notes; kill -KILL $!' TERM; "$@" & wait $!`,
+	"script":    "./manager pool; true",
+	"trapping":  "trap : TERM; ./script; true",
 }
 
 // tree is a command in its own process group.
@@ -37,7 +40,7 @@ type tree struct {
 
 func startTree(t *testing.T, worker bool, argv ...string) *tree {
 	tr := &tree{t: t, dir: t.TempDir()}
-	for _, name := range []string{"manager", "sudo"} {
+	for _, name := range []string{"manager", "sudo", "su"} {
 		testenv.Must(t, os.Symlink("/bin/sh", filepath.Join(tr.dir, name)))
 	}
 	for name, text := range scripts {
@@ -75,6 +78,11 @@ func TestWorkerStopsItsOwnPool(t *testing.T) {
 		"scripts that wait":      {"./trapping"},
 		"sudo":                   {"./sudo", "relay", "./manager", "pool"},
 		"scripts under sudo":     {"./sudo", "relay", "./trapping"},
+		"su":                     {"./su", "impatient", "./manager", "pool"},
+		"su below a shell":       {"sh", "-c", "./su impatient ./manager pool; true"},
+		"su under sudo":          {"./sudo", "relay", "./su", "impatient", "./manager", "pool"},
+		"su with an older child": {"sh", "-c", "sleep 1000 & exec ./su impatient ./manager pool"},
+		"script in su's session": {"./su", "impatient", "setsid", "./script"},
 		"launcher that exits":    {"./manager", "script"},
 		"launcher below a shell": {"sh", "-c", "trap : TERM; ./manager script; until [ -e finish ]; do sleep 0.01; done"},
 		"orphan in the group":    {"sh", "-c", "trap : TERM; (./manager pool &); until [ -e finish ]; do sleep 0.01; done"},
@@ -97,6 +105,18 @@ func TestServerGetsSIGTERMAsAGroup(t *testing.T) {
 	tr.finish(time.Time{})
 	if got, want := tr.notes(), "job-signal pool-signal ready"; got != want {
 		t.Errorf("the processes noted %q, want %q", got, want)
+	}
+}
+
+func TestSuGetsNoSignal(t *testing.T) {
+	for _, worker := range []bool{false, true} {
+		tr := startTree(t, worker, "./su", "impatient", "./manager", "job")
+		tr.Terminate()
+		tr.GiveNotice()
+		tr.finish(time.Time{})
+		if got, want := tr.notes(), "job-signal ready"; got != want {
+			t.Errorf("worker %t: the processes noted %q, want %q", worker, got, want)
+		}
 	}
 }
 
