@@ -1,6 +1,9 @@
 package child
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestPipesAndBackgroundJobsHideTheStatus(t *testing.T) {
 	for command, want := range map[string]bool{
@@ -15,7 +18,7 @@ func TestPipesAndBackgroundJobsHideTheStatus(t *testing.T) {
 		"worker | tee log; exec >&-":                  true,
 		"worker & cd app && cleanup":                  true,
 		"# worker":                                    false,
-		"worker 'unterminated":                        true,
+		"worker && 'unterminated":                     true,
 		"worker":                                      false,
 		"worker >>log 2>&1 <&-":                       false,
 		"worker >|log":                                false,
@@ -49,5 +52,46 @@ func TestOperatorsThatOnlyPrepareTheStartHideNoStatus(t *testing.T) {
 		if got := hidesStatus(command); got != want {
 			t.Errorf("hidesStatus(%q) = %t, want %t", command, got, want)
 		}
+	}
+}
+
+func TestFurtherShellHidesTheStatusByTheSameRule(t *testing.T) {
+	for command, want := range map[string]bool{
+		"bash -lc 'worker 2>&1 | tee -a log'":             true,
+		`cd app && exec /bin/bash -l -c "$W | tee log"`:   true,
+		`env A=b sh -ec worker\ \|\ logger`:               true,
+		"su - app -c 'worker | tee log'":                  true,
+		"runuser -u app -- zsh -c 'one & two & wait'":     true,
+		`bash -lc "sh -c \"worker | tee log\""`:           true,
+		"set -o pipefail; bash -c 'worker | tee log'":     true,
+		"bash -c 'worker | tee log & wait -n'":            true,
+		"bash -c 'worker | tee log' pipefail":             true,
+		"bash -lc 'cd app && worker'":                     false,
+		`bash -lc "$SETUP && worker --queues \"a|b\""`:    false,
+		"bash -lc 'set -o pipefail; worker | tee log'":    false,
+		"bash -lco pipefail 'worker | tee log'":           false,
+		"bash -lc 'cat in | envsubst >out; exec worker'":  false,
+		"sh -c 'cat in | envsubst >out' && exec worker":   false,
+		"until sh -c 'ping | grep PONG'; do :; done; job": false,
+		`sh -c 'exec "$@"' sh worker 'a|b'`:               false,
+		"worker -c 'a|b'":                                 false,
+		"cd app && bash -c":                               false,
+	} {
+		if got := hidesStatus(command); got != want {
+			t.Errorf("hidesStatus(%q) = %t, want %t", command, got, want)
+		}
+	}
+}
+
+func TestLongCommandIsNotParsed(t *testing.T) {
+	pad := func(command string, size int) string { return command + strings.Repeat(" ", size-len(command)) }
+	if hidesStatus(pad("cd app && worker", 8192)) {
+		t.Error("a command of 8 KiB was not parsed")
+	}
+	if !hidesStatus(pad("cd app && worker", 8193)) {
+		t.Error("a command above 8 KiB was parsed")
+	}
+	if hidesStatus(pad("worker", 8193)) {
+		t.Error("a long command without | and & hides its status")
 	}
 }
