@@ -7,13 +7,15 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/proctree"
 	"github.com/lsnode/lsnode/node/api"
 )
 
 // newCommands returns the registry of "lsnode on-primary".
 func (a *Supervisor) newCommands() *onprimary.Registry {
 	return onprimary.New(onprimary.Config{
-		Role: a.commandRole, TermOver: a.termOver, StopTimeout: a.Config.ExecStopTimeout, Logger: a.Shared.Logger,
+		Role: a.commandRole, TermOver: a.termOver, StopTimeout: a.Config.StopTimeout(), Logger: a.Shared.Logger,
 		Restoring: func() bool { return a.Databases.AwaitsRestore() },
 		Changed:   func() <-chan struct{} { return a.Cluster.Changed() },
 		OnCommand: a.noteMaintenance,
@@ -56,14 +58,31 @@ func (a *Supervisor) CommandStatus() (all []api.Command) {
 }
 
 // HaltJobs stops the job worker and the commands of "lsnode on-primary" concurrently, for a handover that ends the given
-// epoch. It waits at most limit for the commands, which never fail it. If the handover fails, call [Supervisor.Resume].
-func (a *Supervisor) HaltJobs(ctx context.Context, epoch uint64, limit time.Duration) error {
+// epoch. It waits at most limit for the commands, which never fail it, and kills the job worker after the grace period. If the
+// handover fails, call [Supervisor.Resume].
+func (a *Supervisor) HaltJobs(ctx context.Context, epoch uint64, limit, grace time.Duration) error {
 	if a.child != nil && !a.isHealthy() {
 		limit = min(limit, shortStop)
 		defer a.worker.child.KillAfter(shortStop)()
 	}
 	var commands sync.WaitGroup
 	defer commands.Wait()
-	commands.Go(func() { a.Commands.Halt(ctx, epoch, limit, a.awaitOutage) })
-	return a.stopWorker(ctx, func(f *workerFacts) { f.halted = epoch })
+	workerStops, stopped := context.WithCancel(ctx)
+	defer stopped()
+	commands.Go(func() {
+		a.Commands.Halt(ctx, epoch, limit, a.awaitOutage)
+		if grace > a.Config.StopTimeout() {
+			a.stopWorkerInOutage(workerStops)
+		}
+	})
+	return a.stopWorker(ctx, grace, func(f *workerFacts) { f.halted = epoch })
+}
+
+// stopWorkerInOutage ends the job worker's grace period if the site goes down before ctx is done, as in a reboot. Time that
+// the user has not asked for must not prolong an outage that another voter could end. An idle worker exits before the first
+// probe.
+func (a *Supervisor) stopWorkerInOutage(ctx context.Context) {
+	if backoff.Sleep(ctx, targetProbeInterval) && !a.Cluster.SoleVoter() && a.awaitOutage(ctx) {
+		a.worker.child.StopWithin(proctree.Notice)
+	}
 }

@@ -49,7 +49,7 @@ func TestHandoverStopsDaemonsOnlyAsProcess1WithExecOnPrimary(t *testing.T) {
 			f.intent.kept.Store(1)
 			f.updateWorker(func(facts *workerFacts) { facts.epoch = 1 })
 			daemons["job worker"] = workerDaemon()
-			testenv.Must(t, f.HaltJobs(t.Context(), 1, time.Minute))
+			testenv.Must(t, f.HaltJobs(t.Context(), 1, time.Minute, f.Config.StopTimeout()))
 			f.Halt(t.Context())
 			for owner, pid := range daemons {
 				// A zombie counts, because it passes a start script's check of a PID file.

@@ -66,12 +66,16 @@ func (a *Supervisor) updateWorker(change func(*workerFacts)) {
 	}
 }
 
-// stopWorker applies a change after which the job worker is not due, and waits until its processes have exited.
-func (a *Supervisor) stopWorker(ctx context.Context, change func(*workerFacts)) error {
+// stopWorker applies a change after which the job worker is not due, and waits until its processes have exited. They are
+// killed after the grace period.
+func (a *Supervisor) stopWorker(ctx context.Context, grace time.Duration, change func(*workerFacts)) error {
 	if a.worker.child == nil {
 		return nil
 	}
-	a.updateWorker(change)
+	a.updateWorker(func(f *workerFacts) {
+		change(f)
+		a.worker.child.StopWithin(grace)
+	})
 	return a.worker.child.Halt(ctx)
 }
 
@@ -90,9 +94,9 @@ func (a *Supervisor) runWorker(ctx context.Context, epoch uint64) {
 // shortStop is how long a job may delay a handover while the application serves no requests.
 const shortStop = 5 * time.Second
 
-// HasLongJobs reports whether this node is primary and its job worker may take longer than shortStop to exit.
-func (a *Supervisor) HasLongJobs() bool {
-	return a.Config.ExecStopTimeout > shortStop && a.hasWorker() && a.epoch() != 0
+// HasLongJobs reports whether this node is primary and has a job worker, for which the grace period exceeds shortStop.
+func (a *Supervisor) HasLongJobs(grace time.Duration) bool {
+	return grace > shortStop && a.hasWorker() && a.epoch() != 0
 }
 
 // WorkerStatus returns the job worker's status, or nil if none is configured.

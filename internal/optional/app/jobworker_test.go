@@ -47,7 +47,7 @@ func TestWorkerFollowsTheTerm(t *testing.T) {
 	checkStopped("on a follower")
 	end := f.promote(t, 5)
 	first := f.awaitWorker(t)
-	if err := f.HaltJobs(t.Context(), 5, time.Minute); err != nil {
+	if err := f.HaltJobs(t.Context(), 5, time.Minute, f.Config.StopTimeout()); err != nil {
 		t.Fatal(err)
 	}
 	f.updateWorker(nil) // as after a health check
@@ -56,7 +56,7 @@ func TestWorkerFollowsTheTerm(t *testing.T) {
 	if f.awaitWorker(t) == first {
 		t.Error("the switchover did not stop the process")
 	}
-	if err := f.HaltJobs(t.Context(), 5, time.Minute); err != nil {
+	if err := f.HaltJobs(t.Context(), 5, time.Minute, f.Config.StopTimeout()); err != nil {
 		t.Fatal(err)
 	}
 	end()
@@ -148,7 +148,7 @@ func TestWorkerStopTimeout(t *testing.T) {
 			if c.leaseLost {
 				end()
 			}
-			if err := f.HaltJobs(t.Context(), 5, time.Minute); err != nil || finished() != c.finishes {
+			if err := f.HaltJobs(t.Context(), 5, time.Minute, f.Config.StopTimeout()); err != nil || finished() != c.finishes {
 				t.Errorf("finished %t, error %v", finished(), err)
 			}
 		})

@@ -123,7 +123,7 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 	a.Shared.Events.Add(events.Event{Type: events.Deploy, Change: events.ChangeBegun, Reason: cfg.ExecDir})
 	defer func() { a.Shared.Events.Add(deployEvent(result)) }()
 	// The old job worker must not run during the new release's migrations. Stop it while requests are still served.
-	err = a.stopWorker(ctx, func(f *workerFacts) { f.deploying = true })
+	err = a.stopWorker(ctx, a.Config.LongStopTimeout(), func(f *workerFacts) { f.deploying = true })
 	defer a.updateWorker(func(f *workerFacts) { f.deploying = false })
 	if err != nil {
 		return rollout.Result{Error: err.Error()}

@@ -96,11 +96,11 @@ func NewSupervisor(r *role.Roles, env []string, onSettings func()) *Supervisor {
 	a.settings.Store(a.Config)
 	p := programOf(*a.Config, env)
 	a.worker.child = child.New(child.Config{Name: "job worker", Command: a.Config.ExecPrimary, Dir: p.Dir, Env: p.Env,
-		Supervise: true, NoForward: true, Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.JobWorker,
+		Supervise: true, NoForward: true, Grace: a.Config.StopTimeout(), Group: a.Shared.Guard.JobWorker,
 		Recycles: true, Worker: true, DataDir: a.Config.DataDir, Logger: a.Shared.Logger})
 	if a.Config.Exec != "" {
 		a.child = child.New(child.Config{Command: p.Command, Dir: p.Dir, Env: p.Env, Supervise: a.Config.ExecSupervise,
-			Grace: a.Config.ExecStopTimeout, Group: a.Shared.Guard.Group, DataDir: a.Config.DataDir, Logger: a.Shared.Logger})
+			Grace: a.Config.StopTimeout(), Group: a.Shared.Guard.Group, DataDir: a.Config.DataDir, Logger: a.Shared.Logger})
 		a.started = make(chan struct{})
 	}
 	if err := a.origins.load(a.Config.DataDir); err != nil {
@@ -163,6 +163,9 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 	}
 	stop := func() {
 		a.stopDaemons()
+		if a.worker.child != nil {
+			a.worker.child.StopWithin(a.Config.StopTimeout()) // a deploy may have granted more
+		}
 		a.stop()
 		tasks.Wait()
 	}

@@ -76,7 +76,9 @@ type Child struct {
 	// The current field holds the settings that the running application was started with, as passed to
 	// [Child.Want]. It is zero if the application is not running, and is guarded by mu.
 	current Goal
-	group   int     // the application's process group while any of its processes is running, or 0; guarded by mu
+	group   int // the application's process group while any of its processes is running, or 0; guarded by mu
+	// stopBy is the deadline that [Child.StopWithin] has set for the current run, or zero. It is guarded by mu.
+	stopBy  time.Time
 	program Program // how to start the application the next time; guarded by mu
 	// state is the status that [Child.State] returns, except for the Wanted field, which that method computes.
 	// It is guarded by mu.
@@ -264,7 +266,10 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		<-p.ended
 		return exit{cause: stopped}
 	}
-	defer c.set(func() { c.group, c.current, c.state.PID, c.state.Since = 0, Goal{}, 0, time.Now() })
+	defer c.set(func() {
+		c.group, c.current, c.state.PID, c.state.Since = 0, Goal{}, 0, time.Now()
+		c.stopBy = time.Time{}
+	})
 	c.config.Group(p.pid)
 	defer c.config.Group(0)
 	p.release()
@@ -274,7 +279,7 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	stop, forwarded := syscall.SIGTERM, forwardedSignals{}
 	for {
 		next, _, change := c.next()
-		if next != req || ctx.Err() != nil {
+		if next != req || ctx.Err() != nil || !c.stopDeadline().IsZero() {
 			break
 		}
 		select {

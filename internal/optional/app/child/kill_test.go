@@ -77,3 +77,28 @@ func TestCanceledKillLeavesTheWorkerAlone(t *testing.T) {
 		})
 	}
 }
+
+func TestStopWithinReplacesTheGracePeriodOfOneRun(t *testing.T) {
+	const slow = "trap 'echo signaled; sleep 0.2; echo finished; exit' TERM; echo up; sleep 1000 & wait"
+	b := runChild(t, Config{Command: slow, Grace: time.Millisecond, Supervise: true, Worker: true})
+	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
+	first, _ := b.c.State()
+	b.c.StopWithin(time.Hour)
+	b.c.Want(Goal{Runs: true}) // does not withdraw the stop
+	b.awaitState("the next run", func(s State) bool { return s.Run == 2 && s.Output() == "up\n" })
+	b.eventually("the first run's cleanup", func() bool { return strings.Contains(first.Output(), "finished") })
+	if deadline := b.c.stopDeadline(); !deadline.IsZero() {
+		t.Errorf("the next run has inherited the deadline %v", deadline)
+	}
+}
+
+func TestStopWithinOnlyShortensAStopInProgress(t *testing.T) {
+	const stubborn = "trap 'echo signaled' TERM; echo up; while :; do sleep 0.05; done"
+	b := runChild(t, Config{Command: stubborn, Grace: time.Hour, Supervise: true, Worker: true})
+	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
+	b.c.StopWithin(time.Hour)
+	b.awaitState("the signal", func(s State) bool { return strings.Contains(s.Output(), "signaled") })
+	b.c.StopWithin(time.Millisecond)
+	b.c.StopWithin(time.Hour)
+	b.eventually("the kill", func() bool { up, _ := b.c.isUp(); return !up })
+}

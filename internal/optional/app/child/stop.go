@@ -1,6 +1,7 @@
 package child
 
 import (
+	"cmp"
 	"syscall"
 	"time"
 
@@ -18,6 +19,32 @@ func (c *Child) Kill() {
 			c.killed.Store(true)
 		}
 	})
+}
+
+// StopWithin stops the application with the given grace period instead of Config.Grace. It can shorten a stop that is in
+// progress, but never prolongs it. It does not block.
+func (c *Child) StopWithin(grace time.Duration) {
+	deadline := time.Now().Add(grace)
+	c.set(func() {
+		c.wanted = Goal{}
+		if c.group != 0 {
+			c.stopBy = earlier(deadline, c.stopBy)
+		}
+	})
+}
+
+func (c *Child) stopDeadline() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.stopBy
+}
+
+// earlier returns the earlier one of a deadline and an optional second one.
+func earlier(deadline, optional time.Time) time.Time {
+	if !optional.IsZero() && optional.Before(deadline) {
+		return optional
+	}
+	return deadline
 }
 
 // KillAfter shortens a stop: it calls [Child.Kill] after the delay, unless cancel is called first. With Config.Worker,
@@ -45,6 +72,7 @@ func (c *Child) awaitStop(stopper *proctree.Stopper, run *process, deadline time
 		ended = run.ended
 	}
 	for {
+		deadline = earlier(deadline, c.stopDeadline())
 		if c.killed.Load() {
 			deadline = time.Now()
 			if run != nil {
@@ -67,7 +95,8 @@ func (c *Child) awaitStop(stopper *proctree.Stopper, run *process, deadline time
 // awaitExit waits for the processes of a run that was asked to exit, or whose leader has exited. It always waits for the
 // leader, even if the kernel refuses to kill it. It warns if the run has ended with SIGKILL, because its work may be unfinished.
 func (c *Child) awaitExit(p *process, stopper *proctree.Stopper) {
-	c.awaitStop(stopper, p, time.Now().Add(c.config.Grace))
+	began := time.Now()
+	c.awaitStop(stopper, p, cmp.Or(c.stopDeadline(), began.Add(c.config.Grace)))
 	switch {
 	case len(stopper.Survivors()) > 0:
 		c.noteRefusal(stopper.Survivors(), syscall.SIGKILL)
@@ -75,7 +104,7 @@ func (c *Child) awaitExit(p *process, stopper *proctree.Stopper) {
 		c.config.Logger.Warn("killed the "+c.config.Name+", because this node could not wait for --exec-stop-timeout", "pid", p.pid)
 	case len(stopper.Killed()) > 0:
 		c.config.Logger.Warn("killed the "+c.config.Name+", because it did not exit in time; "+
-			"raise --exec-stop-timeout if it needs longer to finish its work", "pid", p.pid, "timeout", c.config.Grace)
+			"raise --exec-stop-timeout if it needs longer to finish its work", "pid", p.pid, "timeout", time.Since(began).Round(time.Second))
 	}
 	<-p.ended
 }
