@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	deployFailed = "The deploy has failed"
+	deployFailed  = "The deploy has failed"
+	deployRefused = "already being restarted; wait if it may be migrating"
 
 	// dropSessions kills the commands that Ansible runs on a host, including setup, and accepts new connections.
 	dropSessions = "systemctl kill --signal KILL ssh; systemctl restart ssh"
@@ -17,12 +18,21 @@ const (
 
 // The manual's playbook runs with Debian's Ansible, while users write and read through every host.
 //
-// A deploy with a migration reaches all hosts at once, and fails no request. After a broken release, a failed migration or
-// an interruption, every host is on the previous release. Nodes restart one at a time, and no confirmed write is lost.
+// A deploy with a migration fails no request. A release that fails on the primary reaches no other host. After any failure or
+// interruption, every host is on the previous release. Nodes restart one at a time, and no confirmed write is lost.
 func TestServersAnsible(t *testing.T) {
-	files := prepareLabs(t, "ansible-core", "openssh-server", "python3-apt")
+	files := prepareLabs(t, append([]string{"ansible-core", "openssh-server", "python3-apt"}, frameworks["Django"].app.packages...)...)
 	t.Parallel()
-	for _, execOn := range []string{"primary", "always"} {
+	t.Run("django", func(t *testing.T) {
+		t.Parallel()
+		s := newDjangoSite(t, files)
+		s.create()
+		s.deployBrokenReleases()
+		s.repairFailedWrites()
+		s.recoverAllHosts()
+		s.expectCompleteRestore()
+	})
+	for execOn, localReads := range map[string]bool{"primary": false, "always": true} {
 		for name, scenario := range map[string]func(*ansibleSite){
 			"settings":      (*ansibleSite).changeSettings,
 			"releases":      (*ansibleSite).deployReleases,
@@ -32,7 +42,7 @@ func TestServersAnsible(t *testing.T) {
 		} {
 			t.Run(execOn+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				s := newAnsibleSite(t, files, execOn)
+				s := newAnsibleSite(t, files, localReads)
 				scenario(s)
 				s.expectCompleteRestore()
 			})
@@ -40,7 +50,8 @@ func TestServersAnsible(t *testing.T) {
 	}
 }
 
-// changeSettings starts from one host's database, repeats the first run, and then changes a variable and a node setting.
+// changeSettings starts from one host's database, repeats the first run, and then changes a variable, a node setting and
+// the replica paths.
 func (s *ansibleSite) changeSettings() {
 	s.hosts[1].do("useradd --system app; install -d -o app /srv/app; runuser -u app -- sqlite3 /srv/app/app.db 'CREATE TABLE original AS SELECT 1'")
 	s.create()
@@ -59,6 +70,13 @@ func (s *ansibleSite) changeSettings() {
 		h.do("grep -x 'proxy-hold: 50s' /etc/lsnode/lsnode.yml")
 	}
 	s.expectSerialRestarts()
+
+	s.localReads = !s.localReads
+	s.underLoad("changed replica paths", s.hosts, func() { s.run(s.release, "-e proxy_hold=50s") })
+	s.expectOriginalData()
+	if !s.localReads {
+		s.primaryFirst()[1].do("! grep replica-paths /etc/lsnode/lsnode.yml && ! " + curl + "localhost:3000")
+	}
 }
 
 // expectSerialRestarts checks that no two nodes were down together during their last restarts.
@@ -87,7 +105,18 @@ func (s *ansibleSite) deployReleases() {
 	s.makePrimary(s.hosts[2])
 	s.deployWorkingRelease()
 	s.deployBrokenReleases(crashingRelease, failingMigration)
-	s.deployWorkingRelease(onlyDeploy)
+	primary, follower := s.hosts[2], s.hosts[0]
+	if s.localReads {
+		s.runAndFail(s.build(failsOn(follower)), "this host lacks a library.*"+deployFailed, onlyDeploy)
+		s.expectRelease()
+	} else { // another tool leaves the last broken release on a standby
+		deploy := fmt.Sprintf("lsnode setup --exec-dir /opt/app/v%d --await", s.releases)
+		primary.do("! " + deploy)
+		follower.do(deploy)
+		s.awaitAlarm("failed-release")
+	}
+	s.run(s.build(workingRelease), onlyDeploy)
+	s.awaitHealth()
 }
 
 func (s *ansibleSite) makePrimary(h *host) {
@@ -106,46 +135,48 @@ func (s *ansibleSite) deployBrokenReleases(defects ...string) {
 		s.underLoad("failed deploy", s.hosts, func() {
 			working := s.secretKey
 			s.setSecretKey("undone")
-			s.runAndFail(s.build(defect), messages[defect]+".*"+deployFailed, onlyDeploy)
+			s.expectUntouched(s.primaryFirst()[1:], func() {
+				s.runAndFail(s.build(defect), messages[defect]+".*"+deployFailed, onlyDeploy)
+			})
 			s.setSecretKey(working)
 			s.expectRelease()
 		})
 	}
 }
 
-// interruptDeploys kills the primary's setup during a migration, and later a whole run.
+// interruptDeploys kills the primary's setup during a migration, and later a whole run. No run may end the process
+// of the deploy that continues.
 func (s *ansibleSite) interruptDeploys() {
 	s.create()
 	primary := s.primary()
 	s.underLoad("interrupted setup", s.hosts, func() {
 		primary.do("touch /srv/app/hold")
-		s.startAndAwaitSetup(s.build(workingRelease))
+		s.start(s.build(workingRelease))
 		primary.await("test -e /srv/app/held")
-		primary.do(dropSessions + "; rm /srv/app/hold")
-		if !strings.Contains(s.awaitOutput(), deployFailed) {
-			s.t.Error("the run does not report the failure")
+		migration := primary.read("/srv/app/held")
+		primary.do(dropSessions)
+		if !strings.Contains(s.awaitOutput(), deployRefused) {
+			s.t.Error("the run does not print the refusal")
 		}
-		s.expectRelease()
+		s.runAndFail(s.release, "application: restarting", "--skip-tags health")
+		primary.do("kill -0 " + migration + "; rm /srv/app/hold")
+		primary.await("! lsnode status | grep restarting")
+		s.run(s.release, onlyDeploy)
 	})
 
 	// The next run must not take the release that the interrupted one has stored for the previous one.
 	s.underLoad("interrupted run", s.hosts, func() {
-		s.startAndAwaitSetup(s.build(hangingRelease))
+		hanging := s.build(hangingRelease)
+		s.start(hanging)
+		primary.await(storesRelease(hanging))
 		s.controller.do("systemctl kill --signal KILL playbook")
-		for _, h := range s.hosts {
-			h.do(dropSessions)
-		}
-		s.runAndFail(s.build(crashingRelease), deployFailed, onlyDeploy)
+		primary.do(dropSessions)
+		crashing := s.build(crashingRelease)
+		advice := s.runAndFail(crashing, deployRefused+`.*?(kill \d+)`, onlyDeploy)
+		primary.do(advice)
+		s.runAndFail(crashing, deployFailed, onlyDeploy)
 		s.expectRelease()
 	})
-}
-
-// startAndAwaitSetup starts a run, and waits until all hosts have stored its release.
-func (s *ansibleSite) startAndAwaitSetup(release string) {
-	s.start(release)
-	for _, h := range s.hosts {
-		h.await(storesRelease(release))
-	}
 }
 
 // replaceHosts replaces the primary, and then all hosts.
@@ -168,16 +199,13 @@ func (s *ansibleSite) upgradeLastHost() {
 	s.choosePackage(old, previousPackage)
 	s.create()
 	primaries := []*host{old}
-	if s.execOn == "always" { // an old standby would only store the settings
+	if s.localReads { // an old standby would only store the settings
 		primaries = append(primaries, s.hosts[1])
 	}
 	for _, primary := range primaries {
 		s.makePrimary(primary)
 		s.deployWorkingRelease(onlyDeploy)
-		s.deployBrokenReleases(crashingRelease)
-		if primary == old { // an old follower that misses the failure waits for the migration until setup's timeout
-			s.deployBrokenReleases(failingMigration)
-		}
+		s.deployBrokenReleases(crashingRelease, failingMigration)
 	}
 	const version = "dpkg-query -W lsnode; sha256sum </proc/$(systemctl show -P MainPID lsnode)/exe"
 	before := old.do(version)

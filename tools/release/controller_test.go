@@ -15,26 +15,35 @@ const (
 	failingMigration = "echo 'INSERT INTO missing VALUES (1);' >>migrations/$release.sql"
 )
 
+// failsOn returns the defect of a release that crashes on one host only.
+func failsOn(h *host) string {
+	return `mv bin/server bin/working; cp bin/worker bin/server
+		sed -i '2c test $(uname -n) != ` + h.name + ` && exec bin/working; echo this host lacks a library; exit 1' bin/server`
+}
+
 // onlyDeploy halves the duration of a run.
 const onlyDeploy = "--skip-tags node"
 
 // ansibleSite is a deployment that only the manual's playbook changes. A fourth host runs Ansible, and reaches the
-// others over SSH. The application is in testdata/server/applications/ansible.
+// others over SSH. By default, the application is the one in testdata/server/applications/ansible.
 type ansibleSite struct {
 	*deployment
 	controller *host
 	publicKey  string
-	execOn     string
-	release    string // the last one that a run has deployed successfully
-	secretKey  string
-	releases   int // how many have been built
+	template   string // the controller's directory from which releases are built
+	// homePage returns the pattern for the home page of the last successful release.
+	homePage  func() string
+	release   string // the last one that a run has deployed successfully
+	secretKey string
+	releases  int // how many have been built
 }
 
 // newAnsibleSite boots the controller and three hosts without lsnode. The hosts get the current package, unless the
-// test chooses another one before it calls create.
-func newAnsibleSite(t *testing.T, files labFiles, execOn string) *ansibleSite {
-	app := debianApp{client: frameworkClient{}, databases: []string{"app"}, notes: "SELECT name FROM notes"}
-	s := &ansibleSite{deployment: &deployment{lab: newLab(t, files), debianApp: app}, execOn: execOn}
+// test chooses another one before it calls create. With localReads, the playbook lists replica paths.
+func newAnsibleSite(t *testing.T, files labFiles, localReads bool) *ansibleSite {
+	app := debianApp{client: frameworkClient{}, databases: []string{"app"}, notes: "SELECT name FROM notes", localReads: localReads}
+	s := &ansibleSite{deployment: &deployment{lab: newLab(t, files), debianApp: app}, template: "/opt/test/applications/ansible"}
+	s.homePage = func() string { return "^" + s.release + " " + s.secretKey + "$" }
 	s.serveArchive()
 	s.controller = s.newHost(maxHosts, t.TempDir())
 	s.publicKey = s.controller.do("mkdir -p files host_vars .ssh; ssh-keygen -qt ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/*.pub")
@@ -86,19 +95,24 @@ func (s *ansibleSite) setSecretKey(key string) {
 		s.controller.read("token"), key))
 }
 
-// build packs a new release with the given defect, and returns its name. Each release has a migration of its own.
+// build packs a new release with the given defect, and returns its name. Each release of the default application has
+// a migration of its own.
 func (s *ansibleSite) build(defect string) string {
 	s.releases++
 	release := fmt.Sprint("v", s.releases)
-	s.controller.do("release=" + release + `; cp -r /opt/test/applications/ansible $release; cd $release
-		echo "ALTER TABLE notes ADD $release;" >migrations/$release.sql; ` + defect + "; tar -czf ../files/$release.tgz .")
+	s.controller.do("release=" + release + "; cp -r " + s.template + ` $release; cd $release
+		test ! -d migrations || echo "ALTER TABLE notes ADD $release;" >migrations/$release.sql
+		` + defect + "; tar -czf ../files/$release.tgz .")
 	return release
 }
 
 // playbookCommand returns the command that runs the playbook. The long hold allows for a busy machine.
 func (s *ansibleSite) playbookCommand(release string, flags ...string) string {
-	return fmt.Sprintf(`env LC_ALL=C.UTF-8 ansible-playbook ansible.yml -e "archive=%s exec_on=%s proxy_hold=55s release=%s" %s`,
-		archiveURL("site"), s.execOn, release, strings.Join(flags, " "))
+	if s.localReads {
+		flags = append(flags, `-e '{"replica_paths": ["/", "/articles/*"]}'`)
+	}
+	return fmt.Sprintf(`env LC_ALL=C.UTF-8 ansible-playbook ansible.yml -e "archive=%s proxy_hold=55s release=%s" %s`,
+		archiveURL("site"), release, strings.Join(flags, " "))
 }
 
 // run runs the playbook, which must succeed, and returns its output.
@@ -110,13 +124,19 @@ func (s *ansibleSite) run(release string, flags ...string) string {
 	return out
 }
 
-// runAndFail runs the playbook, which must fail with output that matches a pattern.
-func (s *ansibleSite) runAndFail(release, pattern string, flags ...string) {
+// runAndFail runs the playbook, which must fail with output that matches a pattern, and without Ansible's JSON of a command.
+// It returns the pattern's last group.
+func (s *ansibleSite) runAndFail(release, pattern string, flags ...string) string {
 	s.t.Helper()
 	out := s.controller.do("! " + s.playbookCommand(release, flags...))
-	if !regexp.MustCompile("(?s)" + pattern).MatchString(out) {
+	match := regexp.MustCompile("(?s)" + pattern).FindStringSubmatch(out)
+	if match == nil {
 		s.t.Fatalf("the failed run's output lacks %s", pattern)
 	}
+	if strings.Contains(out, "stderr_lines\":") {
+		s.t.Error("the failed run prints a command's output as JSON")
+	}
+	return match[len(match)-1]
 }
 
 // start runs a deploy in the background, as the unit "playbook".
@@ -142,11 +162,10 @@ func (s *ansibleSite) expectRelease() {
 	s.t.Helper()
 	for _, h := range s.hosts {
 		h.do(storesRelease(s.release) + "; test ! -e undo-deploy.sh; test ! -e /etc/lsnode/lsnode.yml.previous")
-		want := s.release + " " + s.secretKey
-		_, err := s.newVisitor(h.address+":80").find("/", "^"+want+"$")
+		_, err := s.newVisitor(h.address+":80").find("/", s.homePage())
 		must(s.t, err)
-		if s.execOn == "always" {
-			h.do(curl + "localhost:3000 | grep -x '" + want + "'")
+		if s.localReads {
+			h.do(curl + "--connect-to ::localhost:3000 " + siteURL + " | grep '" + s.homePage() + "'")
 		}
 	}
 }
@@ -154,4 +173,26 @@ func (s *ansibleSite) expectRelease() {
 // storesRelease returns a command that succeeds if the host's settings name a release.
 func storesRelease(release string) string {
 	return "grep -x 'exec-dir: /opt/app/" + release + "' /etc/lsnode/lsnode.yml"
+}
+
+// expectUntouched calls deploy, and checks that it has not rewritten the settings of the given hosts.
+func (s *ansibleSite) expectUntouched(hosts []*host, deploy func()) {
+	s.t.Helper()
+	const modified = "stat -c %y /etc/lsnode/lsnode.yml"
+	var before []string
+	for _, h := range hosts {
+		before = append(before, h.do(modified))
+	}
+	deploy()
+	for i, h := range hosts {
+		if h.do(modified) != before[i] {
+			s.t.Errorf("the release has reached %s", h.name)
+		}
+	}
+}
+
+// awaitAlarm waits until the cluster's health check reports a problem with the given code.
+func (s *ansibleSite) awaitAlarm(code string) {
+	s.t.Helper()
+	s.primary().await(`lsnode health --cluster --json | grep '"code": "` + code + `"'`)
 }
