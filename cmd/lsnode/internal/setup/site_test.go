@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -293,6 +294,27 @@ func TestSiteFileIsIntroducedWithItsReleaseDirectory(t *testing.T) {
 	expectText(t, &h.output, "directory: /opt/app/v1")
 	h.inherit(source, Request{Settings: set("exec-dir", "/opt/app/v2")})
 	expectText(t, &h.output, "directory: /opt/app/v2")
+}
+
+// The file belongs to the cluster that testcluster/testdata/released/save.sh has saved.
+func TestSiteFileOfTheLatestReleaseOpens(t *testing.T) {
+	saved, err := exec.Command("tar", "-xzOf", "../../../../testcluster/testdata/released/aea6dfb5.tar.gz", "./site.json").Output()
+	testenv.Must(t, err)
+	h := newTestHost(t)
+	h.write("/site.json", string(saved), 0o600)
+	s := h.open()
+	in, err := s.gather(Request{User: h.user, Inherit: h.sitePath(), Settings: set("archive", "file:///srv/archive")})
+	testenv.Must(t, err)
+	v, err := s.resolve(in)
+	testenv.Must(t, err)
+	for key, want := range map[string]string{"db": "app=/srv/n1/app.db", "timing": "wan", "changes": "app", "archive-votes": "true"} {
+		if got := v.settings.value(key); got != want {
+			t.Errorf("%s = %q, want %q", key, got, want)
+		}
+	}
+	if want := "DATABASE_PASSWORD=a b#c"; !slices.Contains(v.settings.variables, want) {
+		t.Errorf("the variables %q lack %q", v.settings.variables, want)
+	}
 }
 
 func TestRedirectedExportStartsNoCluster(t *testing.T) {
