@@ -35,9 +35,6 @@ type Contacts struct {
 	// termEnds holds the latest "writes have stopped" message from each former primary, by node ID. Guarded by
 	// mu.
 	termEnds map[string]receivedTermEnd
-	// The followed field is the epoch of the newest primary whose lease this node has renewed. A node also
-	// requests a lease before its promotion is complete, but those requests do not count. Guarded by mu.
-	followed uint64
 }
 
 // NewContacts returns an empty Contacts.
@@ -110,25 +107,4 @@ func (c *Contacts) Last(node string) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.heard[node]
-}
-
-// The Follow method records that this node has renewed the lease of the primary p.
-//
-// Do not call Follow for a lease request from a candidate, which is not primary yet.
-//
-// Deprecated: Elections keep their own record.
-func (c *Contacts) Follow(p state.Primary) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.followed = max(c.followed, p.Epoch)
-}
-
-// The Followed method reports whether this process has renewed the lease of the primary p or of a later
-// primary. A lease granted to a candidate that was not yet primary does not make the result true.
-//
-// Deprecated: Elections keep their own record.
-func (c *Contacts) Followed(p state.Primary) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.followed >= p.Epoch
 }

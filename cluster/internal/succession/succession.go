@@ -92,9 +92,6 @@ func New(m *member.Member, config Config) *Succession {
 	return &Succession{member: m, config: config, renewals: newRenewalTimer(config.Timing.Lease - config.Timing.Margin)}
 }
 
-// Renewed records that this node has granted the primary a lease of the configured duration.
-func (s *Succession) Renewed(primary string) { s.RenewedFor(primary, s.config.Timing.Lease) }
-
 // RenewedFor records that this node has granted the primary a lease of the given length.
 func (s *Succession) RenewedFor(primary string, length time.Duration) {
 	t := s.config.Timing.At(lease.LevelOf(length))

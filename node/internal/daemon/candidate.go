@@ -48,11 +48,6 @@ func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Timeline)
 	return positions, nil
 }
 
-// Prepare does nothing.
-//
-// Deprecated: A node needs no preparation; remove the call.
-func (n *Node) Prepare() {}
-
 // Advance implements [cluster.Data]. Before this node becomes primary, Advance brings each database's log
 // and file to the target position. It does not open the files for writes.
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Timeline,

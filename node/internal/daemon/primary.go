@@ -30,11 +30,6 @@ const (
 	flushInterval = 30 * time.Second
 )
 
-// Reign is the former name of [Node.RunPrimary].
-//
-// Deprecated: Use [Node.RunPrimary].
-func (n *Node) Reign(ctx context.Context, r cluster.PrimaryTerm) error { return n.RunPrimary(ctx, r) }
-
 // RunPrimary serves one term as primary: it builds the term's session, runs its tasks until ctx is done or one fails, and
 // then fences the databases. It implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {

@@ -1,6 +1,0 @@
-package store
-
-// ErrAway is the former name of [ErrNotMounted].
-//
-// Deprecated: Use [ErrNotMounted].
-var ErrAway = ErrNotMounted
