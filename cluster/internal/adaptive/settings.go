@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 	"github.com/lsnode/lsnode/cluster/lease"
@@ -25,8 +24,7 @@ type setting struct {
 	// it.
 	Slowest link `json:"slowest,omitzero"`
 	// Sync is the typical duration of the member's fsyncs. Older versions omit it.
-	Sync  time.Duration `json:"sync,omitempty"`
-	older bool          // the member runs a version without adaptive timing
+	Sync time.Duration `json:"sync,omitempty"`
 }
 
 func (c *Controller) ownSetting() setting {
@@ -71,7 +69,7 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 		case !known && !n.Nonvoter:
 			unknown = fmt.Errorf("%w: node %s has not reported its timing; start it, or remove it with lsnode remove %s",
 				member.ErrUnreachable, n.Name, n.Name)
-		case !known || own.older:
+		case !known:
 		case own.Auto:
 			anyAuto = true
 		case !n.Nonvoter && (explicit.ID == "" || own.Lease < settings[explicit.ID].Lease):
@@ -177,7 +175,7 @@ func (c *Controller) change(ctx context.Context, from lease.Level, wanted *state
 	defer c.changeMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, c.member.Patience())
 	defer cancel()
-	change, err := c.supportedLocked(ctx, from, wanted)
+	change, err := c.planLocked(from, wanted)
 	if change == nil {
 		return err
 	}
@@ -185,7 +183,7 @@ func (c *Controller) change(ctx context.Context, from lease.Level, wanted *state
 	if err := c.member.Raft.Barrier(ctx); err != nil {
 		return err
 	}
-	if change, err = c.supportedLocked(ctx, from, wanted); change == nil {
+	if change, err = c.planLocked(from, wanted); change == nil {
 		return err
 	}
 	newest, _ := c.member.State().Timing()
@@ -196,21 +194,6 @@ func (c *Controller) change(ctx context.Context, from lease.Level, wanted *state
 	c.lastWarning = ""
 	c.config.Logger.Info("timing level changed", "timing", change.Level, "was", change.Was, "reason", change.Reason)
 	return nil
-}
-
-// supportedLocked is like planLocked, but fails if a member might exit on reading the change. Once the state records
-// a change, such a member can no longer join or start.
-func (c *Controller) supportedLocked(ctx context.Context, from lease.Level,
-	wanted *state.TimingChange) (*state.TimingChange, error) {
-	change, err := c.planLocked(from, wanted)
-	if _, recorded := c.member.State().Timing(); change == nil || recorded {
-		return change, err
-	}
-	if err := c.member.AllSupport(ctx, feature.Timing); err != nil {
-		c.warnLocked(change, err)
-		return nil, err
-	}
-	return change, nil
 }
 
 // level returns the timing preset that the cluster currently uses: lan, medium or wan. This node's own preset

@@ -10,7 +10,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
@@ -67,9 +66,7 @@ func (c *Controller) report(ctx context.Context, s stall) {
 		changed := c.member.Raft.Changed()
 		s.Age = clock.Now() - s.began
 		_, err := member.Attempt(ctx, c.member, methodStalled, s, c.raiseAfter)
-		// Stop on success or a permanent error. An unknown RPC method is permanent here: the leader runs a
-		// version without adaptive timing.
-		if !member.Retryable(err) || rpc.Code(err) == rpc.CodeUnknownMethod {
+		if !member.Retryable(err) {
 			c.config.Logger.Debug("reported a stall to the leader", "delay", s.Delay, "error", err)
 			return
 		}
@@ -119,11 +116,11 @@ func (c *Controller) awaitSurvivors(ctx context.Context, age time.Duration) bool
 // age argument is the time since the delay began. If no quorum did, the likely cause is an outage rather than a
 // slow network.
 //
-// The archive voter and nodes of older versions report no uptime, and count as running.
+// The archive voter reports no uptime, and counts as running.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {
-		if own := settings[id]; archivevoter.Is(id) || own.older || own.Uptime > age {
+		if own := settings[id]; archivevoter.Is(id) || own.Uptime > age {
 			running++
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/internal/leaselevel"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/internal/sys/coalesce"
 )
 
@@ -113,13 +112,12 @@ func (c *Controller) poll(ctx context.Context, id string, requests int) {
 		err := c.member.Call(call, id, methodSetting, member.Empty{}, &response)
 		cancel()
 		now := clock.Now()
-		response.older = rpc.Code(err) == rpc.CodeUnknownMethod
 		fastest = min(fastest, now-sent)
 		near := leaselevel.ForRoundTrip(fastest) == lease.LevelLAN
 
 		c.mu.Lock()
 		p := c.peers[id]
-		if p.up = err == nil || response.older; !p.up {
+		if p.up = err == nil; !p.up {
 			p.roundTrip = 0
 		} else if p.setting, p.responded = response, now; near || requests == 1 {
 			p.roundTrip = fastest

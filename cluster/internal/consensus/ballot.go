@@ -74,8 +74,7 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 //
 // The file has two lines. Each update overwrites the older line, so a torn write leaves the other intact.
 //
-// Older versions of lsnode keep these values in the log store. To allow a downgrade, a clean shutdown copies
-// them there. At startup, newer values in the log store take precedence.
+// The first versions of lsnode kept these values in the log store. At startup, newer values there take precedence.
 type ballots struct {
 	store   *raftboltdb.BoltStore
 	path    string
@@ -152,22 +151,6 @@ func (b *ballots) forgetBootstrap() {
 	if b.current.VoteTerm == 0 && b.current.Candidate == nil {
 		b.current.Term = 0
 	}
-}
-
-// close copies the current Raft term and vote into the bbolt log store, so that a downgrade is safe. Older
-// versions of lsnode read them from there and not from the ballot file.
-func (b *ballots) close() error {
-	stored, err := b.stored()
-	if err != nil || stored.Term == b.current.Term && stored.VoteTerm == b.current.VoteTerm {
-		return err
-	}
-	if err := b.store.SetUint64([]byte(keyTerm), b.current.Term); err != nil || b.current.Candidate == nil {
-		return err
-	}
-	if err := b.store.SetUint64([]byte(keyVoteTerm), b.current.VoteTerm); err != nil {
-		return err
-	}
-	return b.store.Set([]byte(keyCandidate), b.current.Candidate)
 }
 
 // write durably stores a new term and vote. If it fails, the previous values remain intact.

@@ -104,52 +104,6 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
-// TestBallotsOfVersionBefore checks that Raft's term and vote survive a downgrade and a later upgrade. This
-// version stores them in a separate file, whereas older versions use the Raft log store.
-func TestBallotsOfVersionBefore(t *testing.T) {
-	dir := t.TempDir()
-	_, store := openBoth(t, dir)
-	old := func(term uint64, candidate string) {
-		for key, value := range map[string]uint64{keyTerm: term, keyVoteTerm: term} {
-			if err := store.SetUint64([]byte(key), value); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := store.Set([]byte(keyCandidate), []byte(candidate)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	reopen := func() *ballots {
-		b, err := openBallots(dir, store)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
-	}
-	old(3, "a")
-	b := reopen()
-	expectBallot(t, b, 3, 3, "a")
-	vote(t, b, 4, "b")
-	expectBallot(t, reopen(), 4, 4, "b")
-	if err := b.close(); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := store.Get([]byte(keyCandidate)); string(got) != "b" || err != nil {
-		t.Errorf("the version before finds a vote for %q, %v", got, err)
-	}
-	old(5, "c")
-	expectBallot(t, reopen(), 5, 5, "c")
-
-	// Simulate a crash in term 9, followed by a downgrade. Only a clean close copies the term to the log store,
-	// so the older version is unaware of term 9. It then votes in term 7. The next upgrade must keep both term
-	// 9 and that vote.
-	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
-		t.Fatal(err)
-	}
-	old(7, "d")
-	expectBallot(t, reopen(), 9, 7, "d")
-}
-
 func TestBadBallots(t *testing.T) {
 	for text, want := range map[string]string{"": "damaged", "{}": "damaged", `{"version":2}`: "upgrade this node"} {
 		dir := t.TempDir()

@@ -235,7 +235,7 @@ func (c *Consensus) Close() error {
 		// sending to leaderCh with no goroutine left to receive.
 		close(c.closed)
 		c.wg.Wait()
-		err = errors.Join(err, shutdown.Error(), c.ballots.close(), c.store.Close())
+		err = errors.Join(err, shutdown.Error(), c.store.Close())
 		c.resident.close()
 	})
 	if err != nil {

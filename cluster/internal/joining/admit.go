@@ -9,7 +9,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/internal/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 )
@@ -39,20 +38,13 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	if need := j.member.State().FeatureLevel(); need >= feature.Reported && r.FeatureLevel < need {
-		return joinResponse{}, fmt.Errorf("admit node %s: %w: it runs an older lsnode, which cannot read this cluster's state "+
-			"(feature level %d is required); upgrade it, then join", r.Node.Name, member.ErrInvalid, need)
+	if r.FeatureLevel < max(feature.Oldest, j.member.State().FeatureLevel()) {
+		return joinResponse{}, fmt.Errorf("admit node %s: %w: it runs an older lsnode; upgrade it, then join", r.Node.Name, member.ErrInvalid)
 	}
 	// The joining node has seen a higher epoch than this primary's, so it would reject this primary. GoBeyond
 	// forces a new election in an even higher epoch.
 	if r.Promised > term.Epoch() {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
-	}
-	if j.member.State().ArchiveVoter().Wanted && !r.KnowsArchiveVote {
-		return joinResponse{},
-			fmt.Errorf("admit node %s: %w: it runs an older lsnode, which does not support this cluster's archive voter; "+
-				"upgrade it, then join",
-				r.Node.Name, member.ErrInvalid)
 	}
 	if known, ok := j.member.State().Nodes[r.Node.ID]; ok && known.Address != r.Node.Address {
 		if err := j.checkNoClone(ctx, known, r); err != nil {
@@ -61,9 +53,6 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	}
 	if err := j.makeRoom(ctx, term, r.Node); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
-	}
-	if r.FeatureLevel == 0 && r.KnowsTimingLevels {
-		r.FeatureLevel = feature.Timing
 	}
 	j.member.RecordFeatureLevel(r.Node.ID, r.FeatureLevel)
 	_, known := j.member.State().Nodes[r.Node.ID]
@@ -134,8 +123,6 @@ func (j *Joining) makeRoom(ctx context.Context, term Primary, n state.Node) erro
 // rejects the request in these cases:
 //   - The archive is configured to cast the third vote, which is the job that the witness would do.
 //   - The cluster already has a witness with a different name and ID.
-//   - A member is known to run a version that predates witnesses. That member would treat the witness as a
-//     replica that never catches up.
 func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	if _, err := j.primaries.Current(); err != nil {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)
@@ -156,28 +143,5 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 					member.ErrInvalid, n.Name, n.Name)
 		}
 	}
-	// A member of unknown version is no reason to reject the witness. At worst, that member mistakes the witness for
-	// a replica. That risks no data, because a witness never acknowledges commits.
-	if err := j.member.AllSupport(ctx, feature.Tasks); errors.Is(err, member.ErrInvalid) {
-		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)
-	}
 	return j.admit(ctx, r)
-}
-
-// errOldMember returns the error for a witness that cannot join because a member does not support
-// witnesses.
-func errOldMember(who string) error {
-	return fmt.Errorf("%w: %s runs an older lsnode that does not support witnesses and would wait for replicas on the witness; "+
-		"upgrade all nodes first",
-		member.ErrInvalid, who)
-}
-
-// explainWitnessError turns an "unknown method" RPC error into an error that says the remote node is too old to
-// support witnesses. A witness joins through an RPC method that older versions lack. Other errors are returned
-// unchanged.
-func explainWitnessError(err error, who string) error {
-	if rpc.Code(err) == rpc.CodeUnknownMethod && !errors.Is(err, member.ErrInvalid) {
-		return errOldMember(who)
-	}
-	return err
 }

@@ -83,13 +83,13 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 
 // checkNoClone checks whether two processes use one member's identity. It pings the member's last known
 // address, and returns [member.ErrTwin] if the process there is not the sender of request r. It returns nil if
-// the ping fails, or if either process runs an older version that sends no process ID.
+// the ping fails.
 func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()
 	var there member.PingAnswer
 	if err := j.member.CallAddress(ctx, member.At(known), member.MethodPing, member.Empty{}, &there); err != nil ||
-		there.Life == "" || r.Life == "" || there.Life == r.Life {
+		there.Life == r.Life {
 		return nil
 	}
 	level := slog.LevelError

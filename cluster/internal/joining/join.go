@@ -101,9 +101,6 @@ func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.No
 		if err == nil {
 			return response.ClusterID, nil
 		}
-		if self.Witness {
-			err = explainWitnessError(err, "the node at "+peer)
-		}
 		errs = append(errs, err)
 		if errors.Is(err, secure.ErrKeyID) {
 			refused++

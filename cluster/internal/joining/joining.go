@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
-	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
+	methodGreet = "cluster.greet" // sent at startup to ask whether another process uses the sender's ID
 	// methodLived is the RPC that asks whether a node's cluster has had a primary from a given time until now,
 	// apart from short gaps. The caller uses it to detect that "lsnode recover" was run by mistake while the
 	// cluster was still working.
@@ -128,7 +127,6 @@ func (j *Joining) Answer() {
 			}
 			return member.Empty{}, j.handleGreet(ctx, r)
 		}))
-	j.member.Know(methodKnowsWitness)
 	j.member.Server.Handle(methodRecovery, member.Method(j.handleRecovery))
 	j.member.Server.Handle(methodMissed, member.Method(j.handleMissed))
 	j.member.Server.Handle(methodLived,
@@ -140,11 +138,7 @@ func (j *Joining) Answer() {
 			return member.Empty{}, j.handleDropped(r)
 		}))
 	member.AnswerAtLeader(j.member, methodJoin, j.admit)
-	j.member.Server.Handle(methodJoinWitness,
-		member.Method(func(ctx context.Context, from string, r nodeRequest) (joinResponse, error) {
-			response, err := member.AtLeader(ctx, j.member, from, methodJoinWitness, r, j.admitWitness)
-			return response, explainWitnessError(err, "the primary")
-		}))
+	member.AnswerAtLeader(j.member, methodJoinWitness, j.admitWitness)
 	member.AnswerAtLeader(j.member, methodAnnounce, j.handleAnnounce)
 	member.AnswerAtLeader(j.member, methodForget, j.handleForget)
 }

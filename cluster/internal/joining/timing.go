@@ -17,21 +17,11 @@ func (j *Joining) fixedLease() time.Duration {
 	return j.config.Timing.Lease
 }
 
-// checkTiming rejects a joining node that could not work with the cluster's lease duration. There are two such
-// cases:
-//   - The cluster stores its choice of lease duration in the Raft state, and the node's binary is too old to
-//     read that.
-//   - The cluster's lease duration is fixed, and the node's --timing flag sets a shorter one. The node would
-//     never grant the lease that the primary requests.
-//
-// The second case applies only to new nodes. A known node may be restarting as part of a rolling change of
+// checkTiming rejects a new node whose --timing flag sets a shorter lease than the cluster's fixed one. The node would
+// never grant the lease that the primary requests. A known node may be restarting as part of a rolling change of
 // --timing.
 func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {
-	newest, changed := s.Timing()
-	if changed && !r.KnowsTimingLevels {
-		return fmt.Errorf("%w: it runs an older lsnode, which cannot read this cluster's timing level; upgrade it, then join",
-			member.ErrInvalid)
-	}
+	newest, _ := s.Timing()
 	_, known := s.Nodes[r.Node.ID]
 	_, dropped := s.Dropped[r.Node.ID]
 	fixed := !current.Auto || newest.Fixed

@@ -14,16 +14,6 @@ import (
 // that were not replicated yet, so the first pause of a second must not cause one.
 const Floor = lease.LevelMedium
 
-// Unrecorded returns the level of a cluster whose state records none. The adopted level is that of the primary's
-// lease. If legacy is set, a member's binary predates timing levels. It runs with lan or wan and rejects any longer
-// lease, so the floor does not apply.
-func Unrecorded(adopted lease.Level, legacy bool) lease.Level {
-	if legacy && adopted < lease.LevelWAN {
-		return lease.LevelLAN
-	}
-	return max(adopted, Floor)
-}
-
 // Counts reports whether a member's latency and --timing setting affect the cluster's level. Any voter may be part
 // of the quorum that survives a failure, and a joining host must hold a lease before it can vote. A read replica
 // never counts.

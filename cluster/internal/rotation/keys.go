@@ -20,8 +20,7 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 )
 
-// methodTokens names a no-op RPC method. A successful call shows that the peer's version supports token
-// rotation.
+// methodTokens names a no-op RPC method, which shows that a member responds.
 const methodTokens = "cluster.tokens"
 
 const (
@@ -94,9 +93,10 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 // token might be wrong. If the cluster rejects it, the caller should delete the copy.
 func (k *Keys) Given() bool { return k.given }
 
-// The Answer method registers a no-op RPC. Other nodes send that RPC to test whether this node is new enough to
-// support token rotation.
-func (k *Keys) Answer() { k.member.Know(methodTokens) }
+// Answer registers the handler of methodTokens.
+func (k *Keys) Answer() {
+	k.member.Server.Handle(methodTokens, func(context.Context, string, []byte) (any, error) { return member.Empty{}, nil })
+}
 
 // loadToken returns the token that this node uses, and ensures that it is stored in the data directory.
 func (k *Keys) loadToken(create bool) (secure.Token, error) {

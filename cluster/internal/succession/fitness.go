@@ -29,7 +29,7 @@ type Fitness struct {
 	Full     bool `json:"full,omitempty"` // a disk of the node is full
 	// CannotArchive is true if the node knows that it could not continue the archive. Older versions omit it.
 	CannotArchive bool `json:"cannotArchive,omitempty"`
-	// RanksArchive is false for an older version, which ignores CannotArchive when it ranks the candidates.
+	// RanksArchive is always true. Version aea6dfb5 otherwise ignores CannotArchive.
 	RanksArchive bool `json:"ranksArchive,omitempty"`
 }
 

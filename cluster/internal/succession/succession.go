@@ -220,18 +220,13 @@ func (s *Succession) evaluateResponses(voters []string, answers []quietResponse)
 }
 
 // turnOf returns the rank of answers[self] among the voters for which the primary has been quiet for limit, or -1 if that
-// voter abstains. Voters that disagree about the order campaign simultaneously and split the vote, so access to the archive
-// counts only if every candidate's version considers it.
+// voter abstains.
 func turnOf(self int, answers []quietResponse, limit time.Duration) (rank int) {
 	own := answers[self]
 	if own.Abstains {
 		return -1
 	}
-	mixed := slices.ContainsFunc(answers, func(a quietResponse) bool { return a.Quiet >= limit && !a.Abstains && !a.RanksArchive })
 	for i, a := range answers {
-		if mixed {
-			a.CannotArchive = own.CannotArchive
-		}
 		if a.Quiet >= limit && cmp.Or(a.compare(own.Fitness), cmp.Compare(self, i)) > 0 {
 			rank++
 		}

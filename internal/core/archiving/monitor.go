@@ -126,8 +126,7 @@ func (m *monitor) readingDue() bool {
 		return since >= m.readPause
 	case m.mustPassTest():
 		return true
-	// A primary of an older version never names its uploads, so its position is read every vouchBusy.
-	case m.claim == m.lastRead && m.archives.primaryVerdicts.Load().NamesUploads:
+	case m.claim == m.lastRead:
 		return since >= vouchIdle
 	}
 	return since >= m.readPause

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database"
@@ -58,7 +57,6 @@ type Cluster interface {
 	Join(ctx context.Context, peers []string) error
 	Call(ctx context.Context, node, method string, in, out any) error
 	CallAddress(ctx context.Context, address, method string, in, out any) error
-	AllSupport(ctx context.Context, level feature.Level) error
 	Propose(ctx context.Context, command state.Command) error
 	SetArchive(ctx context.Context, database string, progress json.RawMessage) error
 	GoBeyond(ctx context.Context, epoch uint64) error

@@ -75,11 +75,10 @@ func (a *Archives) RollBack(ctx context.Context, name string, to api.Point, prev
 		return result, fmt.Errorf("%w: the database is at commit %d, and the selected restore point, commit %d, is not earlier",
 			api.ErrRefused, uint64(now.TXID), uint64(r.point.Position.TXID))
 	}
-	record := newRollbackRecord(a, name, now.TXID, r.point.Position.TXID)
 	if preview {
-		_, obstacle := record.needed(ctx)
-		return withTasks(result, a.Cluster.State(), r.point.Position.TXID, obstacle), nil
+		return withTasks(result, a.Cluster.State(), r.point.Position.TXID), nil
 	}
+	record := newRollbackRecord(a, name, now.TXID, r.point.Position.TXID)
 	if !r.d.RollbackMu.TryLock() {
 		return result, fmt.Errorf("%w: another rollback of this database is in progress", api.ErrRefused)
 	}
@@ -106,11 +105,10 @@ func (a *Archives) RollBack(ctx context.Context, name string, to api.Point, prev
 		return result, fmt.Errorf("applied on this node, but not confirmed by a majority: %w", err)
 	}
 	result.Bookmark = synced.Bookmark
-	obstacle, err := record.confirm(ctx, before.TXID+1, r.point.Position.TXID)
-	if err != nil {
+	if err := record.confirm(ctx, before.TXID+1, r.point.Position.TXID); err != nil {
 		return result, fmt.Errorf("the database was rolled back, but: %w; repeat the rollback", err)
 	}
-	return withTasks(result, tasks, r.point.Position.TXID, obstacle), nil
+	return withTasks(result, tasks, r.point.Position.TXID), nil
 }
 
 // describe returns the response to the rollback request, without the fields that are known only after the

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
@@ -16,8 +15,8 @@ import (
 const recordRollbackTimeout = 10 * time.Second
 
 // withTasks adds to a response the commands of "lsnode once" that a rollback to the given commit undoes. s is the
-// state before the rollback, and obstacle is the reason why the rollback cannot be recorded, or nil.
-func withTasks(result api.RolledBack, s *state.State, to walstream.TXID, obstacle error) api.RolledBack {
+// state before the rollback.
+func withTasks(result api.RolledBack, s *state.State, to walstream.TXID) api.RolledBack {
 	undone, after := s.UndoneBy(result.Database, to)
 	if len(undone) == 0 {
 		return result
@@ -27,9 +26,6 @@ func withTasks(result api.RolledBack, s *state.State, to walstream.TXID, obstacl
 		effect, _ := after.Effect(t)
 		result.Undone.Tasks = append(result.Undone.Tasks,
 			api.UndoneTask{ID: t.ID, Command: t.Command, Began: t.Began, Partly: effect == state.EffectPartial})
-	}
-	if obstacle != nil {
-		result.Undone.Unrecorded = obstacle.Error()
 	}
 	return result
 }
@@ -46,23 +42,14 @@ func newRollbackRecord(a *Archives, db string, now, to walstream.TXID) *rollback
 	return &rollbackRecord{archives: a, record: state.Rollback{ID: rand.Text(), Database: db, To: to, At: now + 1}}
 }
 
-// needed reports whether the rollback affects a task and can be recorded. If a member is too old for the record, it
-// returns the reason. The rollback then proceeds, and the tasks stay done.
-func (r *rollbackRecord) needed(ctx context.Context) (ok bool, obstacle error) {
-	s := r.archives.Cluster.State()
-	if !s.RollbackAffectsTasks(r.record.Database, r.record.To) {
-		return false, nil
-	}
-	if s.ExtendedTasks {
-		return true, nil
-	}
-	obstacle = r.archives.Cluster.AllSupport(ctx, feature.Reported)
-	return obstacle == nil, obstacle
+// needed reports whether the rollback affects a task.
+func (r *rollbackRecord) needed() bool {
+	return r.archives.Cluster.State().RollbackAffectsTasks(r.record.Database, r.record.To)
 }
 
 // begin records the rollback as pending, if it affects a task.
 func (r *rollbackRecord) begin(ctx context.Context) error {
-	if r.begun, _ = r.needed(ctx); !r.begun {
+	if r.begun = r.needed(); !r.begun {
 		return nil
 	}
 	r.record.Pending = true
@@ -78,16 +65,13 @@ func (r *rollbackRecord) cancel(ctx context.Context) error {
 	return r.store(ctx)
 }
 
-// confirm records that the commit at, which is durable on a quorum, restored the content of the commit to. The
-// result is the reason if that cannot be recorded because a member is too old.
-func (r *rollbackRecord) confirm(ctx context.Context, at, to walstream.TXID) (obstacle, err error) {
+// confirm records that the commit at, which is durable on a quorum, restored the content of the commit to.
+func (r *rollbackRecord) confirm(ctx context.Context, at, to walstream.TXID) error {
 	r.record.At, r.record.To, r.record.Pending = at, to, false
-	if !r.begun { // a task may have finished meanwhile, or another destination may have supplied an earlier point
-		if ok, obstacle := r.needed(ctx); !ok {
-			return obstacle, nil
-		}
+	if !r.begun && !r.needed() { // a task may have finished meanwhile, or another destination may have supplied an earlier point
+		return nil
 	}
-	return nil, r.store(ctx)
+	return r.store(ctx)
 }
 
 func (r *rollbackRecord) store(ctx context.Context) error {

@@ -99,7 +99,7 @@ func (p *progress) update(db *api.ArchiveDatabase) {
 // receives it fills in the unexported fields: which primary it asked, and when.
 type verdicts struct {
 	Places []verdict `json:"places"`
-	// NamesUploads is false in the response of an older version, which never sets verdict.Newest.
+	// NamesUploads is always true. Version aea6dfb5 otherwise reads the archive more often.
 	NamesUploads bool `json:"namesUploads,omitempty"`
 
 	primary state.Primary

@@ -149,15 +149,6 @@ var missingEffects = map[string]string{
 // MissingFlag describes a missing flag, as a notice or as a problem.
 func MissingFlag(m api.MissingFlag) api.Finding {
 	others := strings.Join(m.Others, ", ")
-	if m.Setting == "proxy-replica-paths" {
-		return api.Finding{Kind: health.KindCluster, Node: m.Node, Remedy: "upgrade it, and set the flag there",
-			Message: fmt.Sprintf("SETTINGS: %s is too old for the --proxy-replica-paths of %s, "+
-				"so it treats a GET of an unlisted path as a plain read, and does not sync its writes", m.Node, others)}
-	}
-	if m.Unknown {
-		return api.Finding{Kind: health.KindUnknown, Node: m.Node, Remedy: "upgrade it",
-			Message: fmt.Sprintf("SETTINGS: --%s is set on %s, and unknown on %s, which runs an older version", m.Setting, others, m.Node)}
-	}
 	return api.Finding{Kind: health.KindApplication, Node: m.Node, Code: api.CodeMissingFlag,
 		Message: fmt.Sprintf("SETTINGS: %s lacks the --%s of %s, so %s while %[1]s is primary", m.Node, m.Setting, others,
 			cmp.Or(missingEffects[m.Setting], "the cluster behaves differently")),

@@ -23,9 +23,6 @@ func TestEachConditionGivesOneNotice(t *testing.T) {
 		"objects do not expire":  func(st *api.Status) { st.Archive.Retention = &api.ArchiveRetention{Held: true} },
 		"SETTINGS: --proxy":      func(st *api.Status) { st.Settings.Differences = []api.SettingDifference{{Setting: "proxy"}} },
 		"no other host may fail": func(st *api.Status) { st.Nodes[2].Alive, st.Settings.Unreported = false, []string{"c"} },
-		"b is too old for the --proxy-replica-paths of a": func(st *api.Status) {
-			st.Settings.Missing = []api.MissingFlag{{Setting: "proxy-replica-paths", Node: "b", Others: []string{"a"}, Unknown: true}}
-		},
 		"b cannot write": func(st *api.Status) {
 			st.Settings.CannotArchive, st.Problems = []string{"b", "c"}, []api.Finding{{Kind: health.KindArchive, Node: "c"}}
 		},

@@ -4,14 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/core/phrases"
-	"github.com/lsnode/lsnode/node/api"
 )
 
 // MethodIntroduce is the RPC that returns a member's [Introduction]. The caller need not be a member.
@@ -46,29 +42,12 @@ type Layout struct {
 	ExecDir     string            `json:"execDir,omitempty"`
 }
 
-// Introduce returns the introductions of the peers that respond as members. Of an older version, it learns only whether
-// that member reports a replacement.
+// Introduce returns the introductions of the peers that respond as members.
 func Introduce(ctx context.Context, token string, peers []string) (all []Introduction) {
-	var older []string
 	for _, v := range VisitPeers[Introduction](ctx, token, peers, MethodIntroduce, struct{}{}) {
 		if v.Response.Address = v.Peer; v.Err == nil {
 			all = append(all, v.Response)
-		} else if rpc.Code(v.Err) == rpc.CodeUnknownMethod {
-			older = append(older, v.Peer)
 		}
-	}
-	if len(older) == 0 {
-		return all
-	}
-	for _, v := range VisitPeers[api.NodeOverview](ctx, token, older, MethodOverview, OverviewRequest{Problems: true, Brief: true}) {
-		if v.Err != nil {
-			continue
-		}
-		member := Introduction{Address: v.Peer}
-		if slices.ContainsFunc(v.Response.Problems, func(p api.Finding) bool { return strings.Contains(p.Message, phrases.ArchiveRecovered) }) {
-			member.Replaced = new(health.Replacement)
-		}
-		all = append(all, member)
 	}
 	return all
 }

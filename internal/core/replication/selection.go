@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/walstream/stream"
 )
@@ -34,20 +33,10 @@ func (l *FollowerSession) observeDeltas(sent bool) {
 }
 
 // sendsDeltas reports whether this node, as primary, offers deltas to read replicas. The embedded NATS server
-// always does, because it knows who subscribes to them. An external server does not tell, and it would deliver
-// deltas to older nodes too. There the cluster must have a read replica, and no member may be too old.
+// always does, because it knows who subscribes to them. An external server does not tell, so the cluster must have a
+// read replica.
 func (l *Link) sendsDeltas() bool {
-	return l.config.NATS == "" || deltasUsable(l.cluster.State().Nodes, l.cluster.FeatureLevel)
-}
-
-// deltasUsable reports whether the members include a read replica, and all that subscribe understand deltas.
-func deltasUsable(nodes map[string]state.Node, level func(id string) feature.Level) bool {
-	for id, n := range nodes {
-		if !n.Witness && level(id) < feature.Reported {
-			return false
-		}
-	}
-	return hasReadReplica(nodes)
+	return l.config.NATS == "" || hasReadReplica(l.cluster.State().Nodes)
 }
 
 // hasReadReplica reports whether the members include a read replica, running or not.

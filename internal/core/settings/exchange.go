@@ -60,7 +60,6 @@ type Exchange struct {
 	responseAt   time.Time
 	gaps         gaps
 	releases     releases
-	olderProxies []string // according to that response; see [predatingReplicaPaths]
 
 	yielding        []string // see yieldingMembers
 	applicationDown bool     // see probeApplication
@@ -72,7 +71,7 @@ type response struct {
 	releases
 	Declarations Declarations `json:"declarations,omitempty"`
 	Yielding     []string     `json:"yielding,omitempty"` // see [yielding]
-	// PredateReplicaPaths is the result of [predatingReplicaPaths]. Older versions omit it.
+	// PredateReplicaPaths is always empty. Version aea6dfb5 calls a primary too old if it omits the list.
 	PredateReplicaPaths []string `json:"predateReplicaPaths,omitzero"`
 }
 
@@ -164,7 +163,7 @@ func (e *Exchange) Handle(_ context.Context, from string, body []byte) (any, err
 		e.reportsLocked()[from] = received{r, time.Now()}
 	}
 	e.mu.Unlock()
-	return response{e.compare(), known, declared, e.yieldingMembers(), predatingReplicaPaths(e.Members())}, nil
+	return response{e.compare(), known, declared, e.yieldingMembers(), []string{}}, nil
 }
 
 // compare returns this primary's comparison of the members' settings, and notes their release directories.
@@ -186,12 +185,12 @@ func (e *Exchange) compare() api.Settings {
 // recently.
 func (e *Exchange) Status() *api.Settings {
 	if e.roles.Session() != nil {
-		return withOlderProxies(e.compare(), e.roles.Config, predatingReplicaPaths(e.Members()))
+		return new(e.compare())
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if time.Since(e.responseAt) < TTL {
-		return withOlderProxies(e.response, e.roles.Config, e.olderProxies)
+		return new(e.response)
 	}
 	return nil
 }
@@ -248,11 +247,9 @@ func (e *Exchange) report(ctx context.Context, primary string, r *Report) bool {
 	e.learn(s.Declarations)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.gaps = e.gaps.receive(s.Settings, e.roles.Cluster.State().NameOf(primary), Member{Name: e.roles.Config.Name, Report: r}, time.Now())
-	s.Missing = e.gaps.missing
+	e.gaps = gaps{primary: e.roles.Cluster.State().NameOf(primary), missing: s.Missing}
 	e.response, e.responseAt = s.Settings, time.Now()
 	e.yielding, e.releases = s.Yielding, s.releases
-	e.olderProxies = s.predatingReplicaPaths(e.roles.Cluster.State().NameOf(primary))
 	return true
 }
 

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -12,7 +11,7 @@ import (
 // primaryFlags are the flags without which an application may not work once a host is primary.
 var primaryFlags = []string{"proxy", "exec-primary", "on-promote"}
 
-// unset holds the digests of a host without flags. Older versions send the same ones.
+// unset holds the digests of a host without flags.
 var unset = Of(config.Config{}).Digests
 
 // PrimaryFlags returns those of a promotable host's flags that its successor needs as well.
@@ -67,33 +66,9 @@ func (g gaps) update(members []Member, primary string, now time.Time) gaps {
 			if entry.Node == "" {
 				entry = api.MissingFlag{Setting: flag, Node: m.Name, Since: now}
 			}
-			if m.Report != nil {
-				entry.Unknown = m.Report.Digests[flag] == ""
-			}
 			entry.TookOver = m.Name == primary && (slices.Contains(entry.Others, g.primary) || g.find(flag, g.primary).TookOver)
 			entry.Others = others
 			next.missing = append(next.missing, entry)
-		}
-	}
-	return next
-}
-
-// receive returns the list in a primary's response to the member self. An older primary sends none, but its comparison
-// shows which of its flags this member lacks.
-func (g gaps) receive(s api.Settings, primary string, self Member, now time.Time) gaps {
-	next := gaps{primary: primary, missing: s.Missing}
-	if s.Missing != nil || slices.Contains(s.Unreported, self.Name) {
-		return next
-	}
-	for _, d := range s.Differences {
-		lacks := slices.Contains(primaryFlags, d.Setting) && self.Report.Digests[d.Setting] == unset[d.Setting]
-		others := d.Others
-		if slices.Contains(others, self.Name) {
-			others = d.Nodes
-		}
-		if lacks && slices.Contains(others, primary) {
-			since := cmp.Or(g.find(d.Setting, self.Name).Since, now)
-			next.missing = append(next.missing, api.MissingFlag{Setting: d.Setting, Node: self.Name, Others: []string{primary}, Since: since})
 		}
 	}
 	return next

@@ -39,9 +39,6 @@ func describe(g gaps) string {
 		if m.TookOver {
 			text += "!"
 		}
-		if m.Unknown {
-			text += "?"
-		}
 		all = append(all, text)
 	}
 	return strings.Join(all, " ")
@@ -82,23 +79,5 @@ func TestMissingFlagsAcrossTerms(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestHookOfOlderNodeIsUnknown(t *testing.T) {
-	members := hosts("+o", config.Config{Hooks: config.Hooks{OnPromote: "restart"}})
-	if got := describe(gaps{}.update(members, "a", time.Unix(0, 0))); got != "b0?" {
-		t.Errorf("got %q, want b0?", got)
-	}
-}
-
-func TestTakeoverFromOlderPrimary(t *testing.T) {
-	flags := config.Config{Proxies: proxies(":80")}
-	for pattern, want := range map[string]string{"oo-": "c0!", "o--": "c0!", "-o-": ""} {
-		members := hosts(pattern, flags)
-		g := gaps{}.receive(compare(members, "a"), "a", members[2], time.Unix(0, 0))
-		if got := describe(g.update(hosts("??-", flags), "c", time.Unix(1, 0))); got != want {
-			t.Errorf("%s: got %q, want %q", pattern, got, want)
-		}
 	}
 }

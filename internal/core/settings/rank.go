@@ -90,9 +90,6 @@ func ignoreOutage(members []Member, primary string) []Member {
 // hasDestinationsOf reports whether a node is known to have all of the other's destinations. Equal digests count
 // separately, because two stores may have a bucket of the same name.
 func (r Report) hasDestinationsOf(other Report) bool {
-	if r.Destinations == nil { // an older version reports only the digest of the whole list
-		return r.Digests["archive"] == other.Digests["archive"]
-	}
 	missing := slices.Clone(other.Destinations)
 	for _, d := range r.Destinations {
 		if i := slices.Index(missing, d); i >= 0 {

@@ -8,11 +8,9 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/ledger"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
@@ -28,7 +26,6 @@ type router struct {
 	*Proxies
 	tracker *ledger.Tracker
 	fetches batch.Group[ledger.Mark]
-	support atomic.Pointer[checkedForm]
 	// slow holds the names of the databases whose last flush timed out.
 	slow sync.Map
 }
@@ -130,47 +127,9 @@ func (r *router) few() bool {
 	return r.Config.DBDir == "" && len(r.Cluster.State().Databases) <= fewDatabases
 }
 
-// bookmarkForm is the form of the bookmarks that a node issues. Every node accepts all forms.
-type bookmarkForm int
-
-const (
-	byName      bookmarkForm = iota // the position of each database
-	byNumber                        // one position for the whole cluster; see package ledger
-	onlyUnknown                     // none yet, because the version of a member is unknown
-)
-
-// checkedForm caches the form that the members' versions allow.
-type checkedForm struct {
-	form bookmarkForm
-	at   time.Time
-}
-
-// supportInterval is how long a checkedForm is valid.
-const supportInterval = 100 * time.Millisecond
-
-func (r *router) form() bookmarkForm {
-	if r.few() {
-		return byName
-	}
-	if last := r.support.Load(); last != nil && time.Since(last.at) < supportInterval {
-		return last.form
-	}
-	recordsOnly, cancel := context.WithCancel(context.Background())
-	cancel()
-	checked := &checkedForm{byNumber, time.Now()}
-	// An older member with --proxy-db would ignore the cluster's position, and serve stale data.
-	if err := r.Cluster.AllSupport(recordsOnly, feature.Reported); errors.Is(err, cluster.ErrInvalid) {
-		checked.form = byName
-	} else if err != nil {
-		checked.form = onlyUnknown
-	}
-	r.support.Store(checked)
-	return checked.form
-}
-
 // readable reports whether every proxied database has a local replica that readers can use.
 func (r *router) readable() bool {
-	if r.form() == byNumber {
+	if !r.few() {
 		if complete, known := r.tracker.Complete(time.Now()); known {
 			return complete
 		}
@@ -213,20 +172,17 @@ func (r *router) Seen() proxy.Marks {
 // bookmark returns the positions of the commits that local readers may have seen, as far as they are logged.
 func (r *router) bookmark(cluster func() ledger.Mark) proxy.Marks {
 	marks := proxy.Marks{At: map[string]walstream.Position{}}
-	switch r.form() {
-	case byNumber:
+	if !r.few() {
 		name, pos := cluster().Encode()
 		marks.At[name] = pos
-	case byName:
-		for _, name := range r.names() {
-			if d := r.Databases.Known(name); d != nil {
-				if pos := d.Progress.MaxVisible(); !pos.IsZero() {
-					marks.At[name] = pos
-				}
+		return marks
+	}
+	for _, name := range r.names() {
+		if d := r.Databases.Known(name); d != nil {
+			if pos := d.Progress.MaxVisible(); !pos.IsZero() {
+				marks.At[name] = pos
 			}
 		}
-	default:
-		marks.Unknown = true
 	}
 	return marks
 }

@@ -77,7 +77,7 @@ func (r *router) followLedger(ctx context.Context) error {
 		var retry <-chan time.Time
 		switch {
 		case r.few() || primary == r.Cluster.Self():
-		case primary == "" || r.form() != byNumber:
+		case primary == "":
 			retry = coalesce.After(time.Second)
 		case r.streamLedger(ctx, primary):
 			delay.Reset()

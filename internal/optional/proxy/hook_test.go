@@ -1,8 +1,6 @@
 package proxy
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -59,16 +57,5 @@ func TestHookLeavesTimeToSendTheWrite(t *testing.T) {
 	now := time.Now()
 	if h := (hold{since: now.Add(-time.Minute), until: now, forHook: true}); !h.sendBy().After(now) {
 		t.Error("the deadline for sending has expired with the hold")
-	}
-}
-
-// An older proxy would fail the request at the end of its hold.
-func TestWriteFromAnOlderProxyIgnoresTheHook(t *testing.T) {
-	primary := newFakeCluster(t, Rules{}, counter).node("n1")
-	primary.startHook()
-	r, response := httptest.NewRequest("POST", "/", nil), httptest.NewRecorder()
-	r.Header.Set(headerNumber, "0")
-	if primary.peers.ServeHTTP(response, r); response.Code != http.StatusOK {
-		t.Errorf("got status %d, %v", response.Code, response.Header())
 	}
 }

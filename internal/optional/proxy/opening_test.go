@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"log/slog"
-	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -60,15 +59,5 @@ func TestOpeningExtendsTheHold(t *testing.T) {
 				}
 			})
 		}
-	}
-}
-
-func TestOpeningPrimaryLetsAnOlderProxyExtendItsHold(t *testing.T) {
-	r, response := httptest.NewRequest("POST", "/", nil), httptest.NewRecorder()
-	r.Header.Set(headerNumber, "0")
-	openingPrimary(t, Rules{}, time.Hour).peers.ServeHTTP(response, r)
-	h := response.Header()
-	if response.Code != http.StatusServiceUnavailable || !strings.HasPrefix(h.Get(headerFailed), failedRefused) || h[headerRestarting] == nil {
-		t.Errorf("got status %d, %v; want a refusal with %s", response.Code, h, headerRestarting)
 	}
 }

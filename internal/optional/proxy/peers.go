@@ -61,7 +61,6 @@ func (s *Peers) Run(ctx context.Context) error {
 func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
 	s.lastRequest.Store(&now)
-	r = withoutH2C(r) // an older node passes the offer on
 	if s.stopping.Load() && r.Header["Upgrade"] == nil {
 		w.Header().Set("Connection", "close") // otherwise the sender's next write could arrive just as Run closes it
 	}
@@ -122,7 +121,7 @@ func failPeer(w http.ResponseWriter, kind string, err error) {
 	if errors.Is(err, errOpening) {
 		w.Header().Set(headerOpening, "1")
 	}
-	if errors.Is(err, errRestarting) || errors.Is(err, errOpening) {
+	if errors.Is(err, errRestarting) {
 		w.Header().Set(headerRestarting, "1")
 	}
 	if errors.Is(err, errHookPending) {

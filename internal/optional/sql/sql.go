@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/sql/fastjson"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
@@ -31,10 +30,6 @@ const (
 	// primaryTimeout is the time limit for each step in which an SQL request waits on the cluster. Examples are
 	// finding a primary, waiting for a quorum, and asking a new primary whether a commit survived a failover.
 	primaryTimeout = 10 * time.Second
-	// A primary that has just started may not accept forwarded SQL yet. startupGrace is how long to keep
-	// retrying in that case. After that time, the primary is assumed to run an older version without SQL
-	// forwarding.
-	startupGrace = time.Second
 	// pollInterval is how often to ask for the outcome of a request whose connection broke, and to check whether the
 	// guard still kills the worker.
 	pollInterval = 20 * time.Millisecond
@@ -282,23 +277,15 @@ func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summar
 }
 
 // atPrimary calls the callback with the current primary's node ID. It retries while there is no primary or the
-// callback returns errRefused. It gives up with a NO_PRIMARY error after primaryTimeout, or sooner if the
-// primary's version does not accept forwarded SQL.
+// callback returns errRefused. It gives up with a NO_PRIMARY error after primaryTimeout.
 func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (T, error)) (got T, err error) {
 	held, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	began := time.Now()
 	why := errors.New("no primary is known")
 	for range s.Databases.Changes(held) {
 		if primary := s.Primary(); primary != "" {
 			if got, err = do(primary); !errors.Is(err, errRefused) {
 				return got, err
-			}
-			if errors.Is(err, mux.ErrProtocol) && time.Since(began) > startupGrace {
-				return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
-					Message: fmt.Sprintf("the primary, %s, runs an earlier version of lsnode, "+
-						"which does not accept forwarded SQL, so nothing was changed; upgrade that node",
-						s.Cluster.NameOf(primary))}
 			}
 			why = err
 		}

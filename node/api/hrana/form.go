@@ -42,8 +42,6 @@ func (f Form) Write(a *Answer, entries []byte) ([]byte, error) {
 			lines = append(append(lines, last...), '\n')
 		}
 		return lines, err
-	case FormStatements:
-		return writeStatements(a)
 	}
 	return json.Marshal(a)
 }

@@ -10,10 +10,6 @@ import (
 // This file implements libSQL's older HTTP protocol, which DBeaver's driver uses. A request has the form
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
 // Each request gets its own connection. The response is an array with a result or an error for each statement.
-//
-// Normally, package api builds that response on the node that the client contacted. A node that runs an earlier
-// lsnode version instead asks for this format when it forwards the request. The encoder in this file exists
-// only for such nodes.
 
 // readStatements converts a request in libSQL's older HTTP protocol, {"statements": […]}, to a [Pipeline].
 func readStatements(body []byte) (*Pipeline, error) {
@@ -98,49 +94,4 @@ func plainValue(v any) (Value, error) {
 		}
 	}
 	return Value{}, errors.New(`expected null, a boolean, a number, a string or {"base64": "…"}`)
-}
-
-// writeStatements encodes the response to a request in libSQL's older HTTP protocol, {"statements": […]}.
-func writeStatements(a *Answer) ([]byte, error) {
-	type results struct {
-		Columns []string `json:"columns"`
-		Rows    [][]any  `json:"rows"`
-		Written int64    `json:"rows_written"`
-	}
-	type answer struct {
-		Error   string   `json:"error,omitempty"`
-		Results *results `json:"results,omitempty"`
-	}
-	all := make([]answer, len(a.Results)-1) // omit the result of the final close request
-	for i := range all {
-		if e := a.Results[i].Error; e != nil {
-			all[i].Error = e.Message
-			continue
-		}
-		got, ok := a.Results[i].Response.Result.(*StmtResult)
-		if !ok {
-			return nil, fmt.Errorf("unexpected statement result of type %T", a.Results[i].Response.Result)
-		}
-		all[i].Results = &results{Columns: []string{}, Rows: make([][]any, len(got.Rows)), Written: got.Affected}
-		for _, col := range got.Cols {
-			all[i].Results.Columns = append(all[i].Results.Columns, col.Name)
-		}
-		for at, row := range got.Rows {
-			for _, v := range row {
-				all[i].Results.Rows[at] = append(all[i].Results.Rows[at], v.plain())
-			}
-		}
-	}
-	return json.Marshal(all)
-}
-
-// plain converts v to the untyped JSON value that libSQL's older HTTP protocol uses.
-func (v Value) plain() any {
-	switch v.Type {
-	case "integer":
-		return json.Number(fmt.Sprint(v.Value))
-	case "blob":
-		return map[string]string{"base64": *v.Base64}
-	}
-	return v.Value
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/internal/core/archiving"
 	"github.com/lsnode/lsnode/internal/core/archiving/failover"
 	"github.com/lsnode/lsnode/internal/core/settings"
@@ -35,11 +34,7 @@ func (n *Node) newArchiveFailover() *failover.Watcher {
 func (n *Node) testSuccessor(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, archiving.WriteTestTimeout)
 	defer cancel()
-	err := n.cluster.Call(ctx, id, methodTestSuccessor, successorTest{n.servingFlags(), n.archives().NewestUploads()}, nil)
-	if rpc.Code(err) == rpc.CodeUnknownMethod {
-		return errors.New("its version of lsnode has no archive failover; upgrade it, or run lsnode switchover")
-	}
-	return err
+	return n.cluster.Call(ctx, id, methodTestSuccessor, successorTest{n.servingFlags(), n.archives().NewestUploads()}, nil)
 }
 
 // handleTestSuccessor fails unless this host could serve writes as the primary does, and can write to its archive.

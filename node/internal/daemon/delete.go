@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
@@ -52,9 +50,6 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 	s := n.cluster.State()
 	if !s.IsRegistered(name) && !s.IsUnregistered(name) {
 		return api.Deleted{}, api.ErrUnknownDatabase
-	}
-	if err := n.cluster.AllSupport(ctx, feature.Reported); err != nil {
-		return api.Deleted{}, err
 	}
 	if s.IsRegistered(name) {
 		resume, err := n.archiveLastCommits(ctx, r, name)
@@ -181,7 +176,7 @@ func (n *Node) learnDeletions(ctx context.Context, primary string) {
 			err = n.cluster.Await(call, func(s *state.State) bool { return s.Deletions >= count })
 		}
 		cancel()
-		if err == nil || rpc.Code(err) == rpc.CodeUnknownMethod { // an older primary deletes nothing
+		if err == nil {
 			n.caughtUp.CompareAndSwap(nil, n.cluster.State())
 			return
 		}

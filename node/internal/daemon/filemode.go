@@ -7,12 +7,11 @@ import (
 	"slices"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
 // methodFileMode is the RPC that returns the permissions of the named database's file, or 0 if the node has no such
-// file. Earlier versions of lsnode do not implement it.
+// file.
 const methodFileMode = "node.file-mode"
 
 func (n *Node) handleFileMode(_ context.Context, _ string, name string) (os.FileMode, error) {
@@ -49,7 +48,7 @@ func (n *Node) originalMode(ctx context.Context, name string) (os.FileMode, erro
 func (n *Node) requestFileMode(ctx context.Context, node, name string) (mode os.FileMode, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cluster.Patience())
 	defer cancel()
-	if err := n.cluster.Call(ctx, node, methodFileMode, name, &mode); err != nil && rpc.Code(err) != rpc.CodeUnknownMethod {
+	if err := n.cluster.Call(ctx, node, methodFileMode, name, &mode); err != nil {
 		return 0, fmt.Errorf("request the permissions of %s from node %s: %w", name, n.cluster.NameOf(node), err)
 	}
 	return mode, nil

@@ -2,12 +2,10 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
 
-	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/internal/sys/listener"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -27,9 +25,6 @@ func (n *Node) dialPrimary(ctx context.Context) (net.Conn, error) {
 		return nil, fmt.Errorf("%w; check \"lsnode status\" and retry", api.ErrNoPrimary)
 	}
 	conn, err := n.cluster.Dial(ctx, primary, forwardProtocol)
-	if errors.Is(err, mux.ErrProtocol) {
-		return nil, fmt.Errorf("%w; it runs an older version of lsnode, so run the command on its host", n.roles.NotPrimary())
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: connect to %s: %v; nothing was changed", api.ErrNoPrimary,
 			n.cluster.State().Nodes[primary].Name, err)

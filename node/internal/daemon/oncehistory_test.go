@@ -82,7 +82,7 @@ func testOnceFollowsTheDatabase(t *testing.T) {
 	}
 	before := callOnce(t, r, "v1", migrate).Points["app"]
 	back := rollBack(before)
-	if u := back.Undone; u == nil || len(u.Tasks) != 1 || u.Tasks[0].Command != "migrate v1" || u.Tasks[0].Partly || u.Unrecorded != "" {
+	if u := back.Undone; u == nil || len(u.Tasks) != 1 || u.Tasks[0].Command != "migrate v1" || u.Tasks[0].Partly {
 		t.Errorf("the rollback undoes %+v", u)
 	}
 	rollBack(back.From)

@@ -143,9 +143,6 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 	if err := catalog.CheckRoom(n.cluster.State(), d.Name); err != nil {
 		return err
 	}
-	if err := n.databases.CheckNameSupported(ctx, d.Name); err != nil {
-		return err
-	}
 	if err := n.databases.CheckFileUnused(d.Name); err != nil {
 		return err
 	}

@@ -356,7 +356,6 @@ func (n *Node) registerHandlers() error {
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)
-	n.cluster.Server.Handle(verify.MethodPages, n.verifier.HandlePages)
 	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.HandleVerify)
 	n.cluster.Server.Handle(verify.MethodStructure, n.verifier.HandleStructure)
 	n.cluster.Server.Handle(replication.MethodDrill, replication.NewDriller(n.roles, n.CaughtUp).HandleDrill)

@@ -6,12 +6,10 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
@@ -135,34 +133,6 @@ func testTenantsAreIndependent(t *testing.T) {
 		w := httptest.NewRecorder()
 		probes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/replica?max_lag=1m", nil))
 		return w.Code == http.StatusOK
-	})
-}
-
-// A database with an escaped name waits for a member whose recorded version cannot decode the name.
-func TestEscapedNameWaitsForUpgrade(t *testing.T) { virtualtest.Run(t, testEscapedNameWaitsForUpgrade) }
-
-func testEscapedNameWaitsForUpgrade(t *testing.T) {
-	testenv.Extended(t, "restarts nodes")
-	dir := t.TempDir()
-	primary, follower := newTenantHost(t, dir, "n1").start(), newTenantHost(t, dir, "n2")
-	primary.create("first", 4096, 1)
-	follower.cfg.Nonvoter, follower.cfg.Token, follower.cfg.Peers = true, primary.token(), []string{primary.peer()}
-	follower.start().awaitRows("first", "1")
-	testenv.Must(t, primary.node.Load().cluster.AllSupport(t.Context(), feature.Reported))
-	follower.stop()
-	primary.stop()
-	features := filepath.Join(primary.cfg.DataDir, "features.json")
-	text, err := os.ReadFile(features)
-	testenv.Must(t, err)
-	testenv.Must(t, os.WriteFile(features, regexp.MustCompile(`"level": ?\d+`).ReplaceAll(text, []byte(`"level":4`)), 0o600))
-
-	const name = "kim_40example.com---"
-	dbtest.SQLite(t, primary.path("kim@example.com"), "PRAGMA journal_mode=wal; CREATE TABLE t(a); INSERT INTO t VALUES(2)")
-	primary.start().waitFor("the rejection", func() bool { return strings.Contains(primary.database(name).Error, "n2 runs an older lsnode") })
-	primary.create("plain_40name---", 4096, 3) // looks escaped, but older versions give it the same path
-	follower.cfg.Peers = []string{primary.peer()}
-	follower.start().waitFor("the replica", func() bool {
-		return follower.state(name).Served() && dbtest.TrySQLite(follower.path("kim@example.com"), "SELECT * FROM t") == "2"
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
@@ -26,7 +25,7 @@ func (n *Node) abandoned(ctx context.Context, name string) bool {
 		return false
 	}
 	synced := func() bool { return r.Barrier.Majority().TXIDs[name] > s.Deleted[name].TXID }
-	if synced() || n.cluster.AllSupport(ctx, feature.Reported) != nil {
+	if synced() {
 		return false
 	}
 	logged, complete := n.others.AnyHasLog(ctx, name)

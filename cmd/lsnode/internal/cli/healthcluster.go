@@ -61,9 +61,6 @@ func lastingProblems(ctx context.Context, get func() (api.Status, error), waitin
 			response, responded := errors.AsType[*api.Error](err)
 			st.Problems = []api.Finding{{Kind: health.KindUnknown, Message: "cannot check the cluster: " + err.Error(),
 				Remedy: "run lsnode status", Transient: !responded || response.Code >= 500}}
-		} else if st.Problems == nil {
-			return []api.Finding{{Kind: health.KindUnknown, Node: st.Node, Remedy: "upgrade it",
-				Message: st.Node + " runs an older version, which does not report problems"}}
 		}
 		if len(st.Problems) == 0 || !time.Now().Before(end) ||
 			slices.ContainsFunc(st.Problems, func(p api.Finding) bool { return !p.Transient }) {

@@ -182,9 +182,6 @@ func (o *onceRun) attempt(ctx context.Context) error {
 		case api.OnceStop:
 			o.app.messagef("lsnode: stopping the command: %s\n", step.Text)
 		case api.OnceDone:
-			if o.req.EveryDeploy && !step.EveryDeploy {
-				return errors.New("the node's version does not support --every-deploy; restart it with this version")
-			}
 			o.app.messagef("lsnode: %s\n", printable(step.Text))
 		case api.OnceFailed:
 			if back := o.rollbackHint(step); back != "" {
@@ -198,10 +195,6 @@ func (o *onceRun) attempt(ctx context.Context) error {
 		err := running.outcome()
 		o.app.interrupted = running.interrupted()
 		return err
-	}
-	if answer, ok := errors.AsType[*api.Error](err); ok && answer.Code == 404 {
-		return fmt.Errorf("run %q once: the node at %s runs an older lsnode version without this command; upgrade it first",
-			o.req.Command, client.Address)
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) {

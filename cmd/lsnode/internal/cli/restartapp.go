@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -76,10 +75,7 @@ func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, 
 	})
 	const unfinished = "a host that was being restarted finishes on its own, and later hosts are unchanged; " +
 		"run lsnode restart-app again to complete the deploy"
-	switch answer, answered := errors.AsType[*api.Error](err); {
-	case answered && answer.Code == http.StatusNotFound:
-		return fmt.Errorf("restart the application: the node at %s runs an older version of lsnode: upgrade it first",
-			client.Address)
+	switch {
 	case err != nil && a.ctx.Err() != nil:
 		return errors.New("restart the application: interrupted: " + unfinished)
 	case err != nil && begun:

@@ -39,13 +39,9 @@ func (c *rollbackCmd) Run(a *app) error {
 		})
 	}
 	var would api.RolledBack
-	requireExact := c.Exact && to.TXID == 0
-	if !c.Yes || requireExact {
+	if !c.Yes {
 		if would, err = rollback(true); err != nil {
 			return err
-		}
-		if requireExact && !would.Exact {
-			return fmt.Errorf("roll back %s: the node's version does not support --exact; upgrade it, or use --txid", c.DB)
 		}
 		warnIfInexact(a, would)
 	}
@@ -96,9 +92,6 @@ func reportUndone(a *app, r *api.Undone) {
 			t.Began.Local().Format(time.DateTime))
 	}
 	switch {
-	case r.Unrecorded != "":
-		a.messagef("warning: lsnode once will not notice this rollback, so repeat a migration with another --id: %s\n",
-			printableLines(r.Unrecorded))
 	case partly:
 		a.messagef("With --every-deploy or --retry, lsnode once runs a partly undone migration again: run lsnode restart-app. " +
 			"Otherwise it fails until all databases that the migration changed are rolled back to before it.\n")

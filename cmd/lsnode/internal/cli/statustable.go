@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/core/notices"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -86,14 +85,7 @@ func writeCommands(b *strings.Builder, commands []api.Command) {
 	}
 }
 
-// writeNotices writes the notices. An older node reports none, and has part of its advice only in the voters' note.
 func writeNotices(b *strings.Builder, p palette, st api.Status) {
-	if st.Notices == nil {
-		st.Notices = notices.Of(st)
-		if st.Voters.Note != "" {
-			fmt.Fprintf(b, "\n%s\n", p.paint(red, printableError(st.Voters.Note)))
-		}
-	}
 	if len(st.Notices) > 0 {
 		fmt.Fprintf(b, "\n%s\n%s", p.paint(yellow, "NOTICES"), describeFindings(st.Notices))
 	}

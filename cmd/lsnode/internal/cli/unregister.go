@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -70,10 +68,6 @@ func (c *unregisterCmd) delete(a *app) error {
 		done, err = client.Delete(ctx, c.DB, c.Timeout)
 		return err
 	})
-	if failed, ok := errors.AsType[*api.Error](err); ok && failed.Code == http.StatusNotFound &&
-		!strings.Contains(failed.Message, api.ErrUnknownDatabase.Error()) {
-		return fmt.Errorf("delete %s: the node or the primary runs an older lsnode; upgrade all nodes first: %w", c.DB, err)
-	}
 	if err != nil {
 		return err
 	}

@@ -49,9 +49,6 @@ func (c *verifyCmd) Run(a *app) error {
 			return client.Verify(ctx, name, c.Deep, c.Timeout)
 		})
 		if err == nil {
-			if c.Deep {
-				markUnchecked(v.Nodes)
-			}
 			all = append(all, v)
 		}
 		errs = append(errs, err)
@@ -61,15 +58,6 @@ func (c *verifyCmd) Run(a *app) error {
 		errs = append(errs, errDiffers)
 	}
 	return errors.Join(errs...)
-}
-
-// markUnchecked completes the results of a deep verification by a primary that lacks the structure check.
-func markUnchecked(nodes []api.VerifiedNode) {
-	for i, n := range nodes {
-		if n.Equal && n.Structure == nil {
-			nodes[i].Structure = &api.Structure{State: api.StructureNotChecked, Detail: "the primary runs an older version"}
-		}
-	}
 }
 
 // writeVerified writes a row for each database and node.

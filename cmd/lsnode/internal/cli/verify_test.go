@@ -26,12 +26,3 @@ func TestVerifyShowsTheStructure(t *testing.T) {
 		}
 	}
 }
-
-func TestDeepVerificationByEarlierPrimaryIsNotChecked(t *testing.T) {
-	t.Parallel()
-	nodes := []api.VerifiedNode{{Equal: true}, {Equal: true, Structure: &api.Structure{State: api.StructureOK}}, {Damaged: 1}}
-	markUnchecked(nodes)
-	if nodes[0].Structure.State != api.StructureNotChecked || nodes[1].Structure.State != api.StructureOK || nodes[2].Structure != nil {
-		t.Errorf("the structures are %+v, %+v and %+v", nodes[0].Structure, nodes[1].Structure, nodes[2].Structure)
-	}
-}

@@ -15,7 +15,6 @@ import (
 	"github.com/lsnode/lsnode/internal/core/firststart"
 	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/internal/core/notices"
-	"github.com/lsnode/lsnode/internal/core/phrases"
 	"github.com/lsnode/lsnode/internal/core/traits"
 	"github.com/lsnode/lsnode/internal/optional/app"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
@@ -182,7 +181,7 @@ func (h host) finalRefusal(ctx context.Context, cfg node.Config) error {
 	st, _ := localStatus(ctx, cfg.DataDir) // a node that does not respond has refused nothing
 	for _, db := range st.Databases {
 		configured := slices.ContainsFunc(cfg.Databases, func(d node.Database) bool { return d.Name == db.Name })
-		final := cmp.Or(db.ErrorCode, phrases.ErrorCode(db.Error)) == api.CodeNeedsOperator
+		final := db.ErrorCode == api.CodeNeedsOperator
 		if db.State == api.StateRefused && configured && final {
 			return fmt.Errorf("the node refuses database %s: %s", db.Name, h.cli.Printable(db.Error))
 		}

@@ -76,9 +76,6 @@ type Record struct {
 	Periods Periods `json:"periods"` // in force; zero if the archive has no record yet
 	// Members holds what each member asked for when it last reported, by node ID, for times when it is down.
 	Members map[string]Periods `json:"members,omitempty"`
-	// Overruled holds the last settings that lost against a member without a setting. Only a primary of an older
-	// version reads them, and then does not apply them either.
-	Overruled Periods `json:"overruled,omitzero"`
 	// Hold exempts earlier epochs from expiry until every member that can become primary sets the retention. Their
 	// retention is unknown, because the nodes that knew it were lost.
 	Hold walstream.Epoch `json:"hold,omitempty"`
@@ -89,7 +86,7 @@ type Record struct {
 
 // Equal reports whether two records have the same content.
 func (r Record) Equal(o Record) bool {
-	return r.Periods == o.Periods && r.Overruled == o.Overruled && r.Hold == o.Hold && r.Since.Equal(o.Since) &&
+	return r.Periods == o.Periods && r.Hold == o.Hold && r.Since.Equal(o.Since) &&
 		maps.Equal(r.Members, o.Members)
 }
 
@@ -147,7 +144,7 @@ func Decide(r Record, members []settings.Member, elsewhere Periods) Decision {
 				period = max(period, fallback)
 			}
 			if asked[i] != 0 && (asked[i] < period || i == 0 && r.Hold != 0) {
-				d.Record.Overruled, d.Unset = asked, append(d.Unset, unset[i]...)
+				d.Unset = append(d.Unset, unset[i]...)
 			}
 		case period == asked[i]:
 		case !sure:
@@ -158,7 +155,7 @@ func Decide(r Record, members []settings.Member, elsewhere Periods) Decision {
 		d.Periods[i] = period
 	}
 	if d.Record.Periods = d.Periods; first && d.Unknown != nil {
-		d.Record.Periods, d.Record.Overruled = Periods{}, Periods{}
+		d.Record.Periods = Periods{}
 	}
 	d.Unset = slices.Compact(slices.Sorted(slices.Values(d.Unset)))
 	if sure && asked.Retention() != 0 && unset[0] == nil {

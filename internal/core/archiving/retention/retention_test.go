@@ -147,7 +147,6 @@ func TestChangesOfARecordAreDetected(t *testing.T) {
 		"shorter retention": {func(r *Record) { r.Periods[0]-- }, true},
 		"shorter detail":    {func(r *Record) { r.Periods[1]-- }, true},
 		"hold lifted":       {func(r *Record) { r.Hold = 0 }, true},
-		"overruled":         {func(r *Record) { r.Overruled[0] = day }, false},
 		"since":             {func(r *Record) { r.Since = time.Unix(1, 0) }, false},
 		"new member":        {func(r *Record) { r.Members = map[string]Periods{"1": {}} }, false},
 	} {

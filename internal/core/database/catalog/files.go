@@ -10,8 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/cluster/feature"
-	"github.com/lsnode/lsnode/internal/core/dbname"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -33,20 +31,6 @@ func (s *Set) Explicit(name string) bool { return s.Registry.Explicit(name) }
 
 // IsTenant reports whether a database belongs to the watched directory, and is not configured individually.
 func (s *Set) IsTenant(name string) bool { return s.Config.DBDir != "" && !s.Explicit(name) }
-
-// CheckNameSupported returns an error if a new database has an escaped name that some member cannot decode. That member
-// would create its replica at a path where its application does not look for it.
-func (s *Set) CheckNameSupported(ctx context.Context, name string) error {
-	path, _ := s.Registry.Lookup(name)
-	if !dbname.Escaped(name) || filepath.Base(path) == s.FileName(name) || s.Registry.Explicit(name) ||
-		s.Cluster.State().IsRegistered(name) {
-		return nil
-	}
-	if err := s.Cluster.AllSupport(ctx, feature.Reported); err != nil {
-		return fmt.Errorf("replicate %s under an escaped name: %w", path, err)
-	}
-	return nil
-}
 
 // CheckFileUnused returns an error if a new database's file is being replicated under another name, as after its
 // directory was renamed. A switchover would lock such a file twice, and block all writers until it times out.

@@ -1,14 +1,12 @@
 package dbfile
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/core/phrases"
 	"github.com/lsnode/lsnode/internal/sys/durable"
 	"github.com/lsnode/lsnode/internal/sys/shellword"
 	"github.com/lsnode/lsnode/internal/sys/vtime"
@@ -92,7 +90,8 @@ func (w *LossWarning) noteRenamed() {
 	defer w.mu.Unlock()
 	w.logError(durable.MkdirAll(w.at.Dir)) // it may not exist before the first replica
 	w.warnLocked(replacedNote{Code: api.CodeRenamedAside,
-		Text: fmt.Sprintf("%s, so it was renamed to %s.replaced-*", phrases.RenamedAside, w.at.Target())})
+		Text: fmt.Sprintf("another file was in the replica's way and could not be quarantined, so it was renamed to %s.replaced-*",
+			w.at.Target())})
 }
 
 // warnLocked shows and stores a warning. The caller holds w.mu.
@@ -112,7 +111,7 @@ func (w *LossWarning) load() {
 	defer w.mu.Unlock()
 	w.abandonedLocked()
 	if n := w.read(); n.Text != "" {
-		w.progress.SetWarning(cmp.Or(n.Code, phrases.WarningCode(n.Text)), n.Text, n.Until)
+		w.progress.SetWarning(n.Code, n.Text, n.Until)
 	}
 }
 

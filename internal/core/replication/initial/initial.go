@@ -33,7 +33,6 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -220,8 +219,7 @@ func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 
 var errUnreachable = errors.New("it does not respond")
 
-// call sends an RPC to a member, and fails if the member is down. A member that is too old to know the method
-// counts as having sent an empty response.
+// call sends an RPC to a member, and fails if the member is down or still starting.
 func (f *Files) call(ctx context.Context, id, method string, in, out any) error {
 	if !f.Cluster.Alive(id) {
 		return errUnreachable
@@ -229,15 +227,7 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
 		return err
 	}
-	// The member does not know the requested RPC. Either it runs an earlier version, or it is still starting.
-	// To find out which, send a request that every version serves once it has started.
-	if _, err := quorum.Query(ctx, f.Cluster, id, quorum.Request{}, nil); err != nil {
-		return errUnreachable
-	}
-	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
-		return err
-	}
-	return nil
+	return errUnreachable
 }
 
 // The merge function combines the hosts' reports on a new database into one [dbfile.Comparison]. A non-nil

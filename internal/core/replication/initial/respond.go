@@ -56,9 +56,8 @@ type outcome struct {
 	Blocking bool   `json:"blocking,omitempty"`
 }
 
-// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle]. Once the Responder
-// answers requests, peers assume that this node has finished starting. They would then take a missing method to
-// mean an old lsnode version.
+// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle], because version aea6dfb5
+// otherwise takes a missing method for an empty response.
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {

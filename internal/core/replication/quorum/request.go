@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -121,38 +120,23 @@ type Caller interface {
 	CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error
 }
 
-// Query asks a node which commits or databases it has. It falls back to the RPCs of earlier releases if
-// necessary.
+// Query asks a node which commits or databases it has.
 //
 // If the node streams several responses, the callback receives them as they arrive. The callback must not
 // block.
 func Query(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
-	resp, err := call(ctx, c, node, Method, q, each, func(a Response) Response { return a })
-	if rpc.Code(err) == rpc.CodeUnknownMethod {
-		return queryReleased(ctx, c, node, q, each)
-	}
-	return resp, err
-}
-
-// call sends an RPC whose responses have type T. The node may stream several responses, each acknowledging
-// commits that it has on disk. A streamed response that cannot be decoded is skipped. That is safe, because it
-// only delays an acknowledgement.
-func call[T any](ctx context.Context, c Caller, node, method string, request any, each func(Response),
-	read func(T) Response) (Response, error) {
-	var last *T
-	err := c.CallParts(ctx, node, method, request, func(body []byte) {
-		var part T
-		if json.Unmarshal(body, &part) == nil && each != nil {
-			each(read(part))
+	var last *Response
+	err := c.CallParts(ctx, node, Method, q, func(body []byte) {
+		var part Response
+		if json.Unmarshal(body, &part) == nil && each != nil { // skipping a response only delays an acknowledgement
+			each(part)
 		}
 	}, &last)
 	if err != nil || last == nil {
 		return Response{}, err
 	}
-	// The callback must see every response, whether streamed or not. This one was not streamed, because the
-	// request did not ask for a stream or the node runs an earlier version.
-	if each != nil {
-		each(read(*last))
+	if each != nil { // the callback must see every response, whether streamed or not
+		each(*last)
 	}
-	return read(*last), nil
+	return *last, nil
 }

@@ -3,7 +3,6 @@ package quorum
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"net"
 	"reflect"
@@ -105,21 +104,6 @@ var released = []struct {
 		Request{Survey: true}, Response{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
 }
 
-func TestReleasedNodeIsAsked(t *testing.T) {
-	for _, c := range released {
-		server := rpc.NewServer(slog.New(slog.DiscardHandler))
-		server.Handle(c.method, func(_ context.Context, _ string, body []byte) (any, error) {
-			if want := strings.ReplaceAll(c.request, "END", end.String()); string(body) != want {
-				return nil, fmt.Errorf("asked %s, want %s", body, want)
-			}
-			return json.RawMessage(strings.ReplaceAll(c.answer, "END", end.String())), nil
-		})
-		if got, err := Query(t.Context(), connect(t, server), "n", c.q, nil); err != nil || !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%s: %+v, %v; want %+v", c.method, got, err, c.want)
-		}
-	}
-}
-
 // A response with a malformed position is an error and yields no positions.
 func TestRubbishIsNoAnswer(t *testing.T) {
 	server := rpc.NewServer(slog.New(slog.DiscardHandler))
@@ -129,18 +113,5 @@ func TestRubbishIsNoAnswer(t *testing.T) {
 	got, err := Query(t.Context(), connect(t, server), "n", Request{Epoch: 3, Heartbeat: &Heartbeat{}}, nil)
 	if err == nil || len(got.Positions) != 0 {
 		t.Errorf("got %+v, %v; want an error", got, err)
-	}
-}
-
-func TestReleasedNodeIsAnswered(t *testing.T) {
-	client, _ := follower(t)
-	for _, c := range released {
-		var got json.RawMessage
-		err := client.Call(t.Context(), "n", c.method, json.RawMessage(strings.ReplaceAll(c.request, "END", end.String())), &got)
-		// Drop the closing brace, because the response may have an additional clock field.
-		want := strings.TrimSuffix(strings.ReplaceAll(c.answer, "END", end.String()), "}")
-		if err != nil || want != "null" && !strings.HasPrefix(string(got), want) {
-			t.Errorf("%s: %s, %v; want %s", c.method, got, err, want)
-		}
 	}
 }

@@ -29,11 +29,8 @@ type Responder struct {
 // long the stream lasts after its first acknowledgement. The primary then sends a new request if it needs more.
 const streamTimeout = time.Second
 
-// Handle registers the RPC methods with server, including those that earlier releases call.
-func (a *Responder) Handle(server *rpc.Server) {
-	server.Handle(Method, a.handle)
-	a.handleReleased(server)
-}
+// Handle registers the RPC method with server.
+func (a *Responder) Handle(server *rpc.Server) { server.Handle(Method, a.handle) }
 
 func (a *Responder) handle(ctx context.Context, from string, body []byte) (any, error) {
 	var q Request

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -191,16 +190,6 @@ func TestPromiseWaitsForResponseInProgress(t *testing.T) {
 	})
 	testenv.Must(t, err)
 	<-promised
-}
-
-func TestPromiseRejectsPrimaryOfEarlierRelease(t *testing.T) {
-	client, gate := follower(t)
-	gate.Promise(4)
-	for _, q := range []Request{{Epoch: 3, Await: positionMap{"app": end}}, {Epoch: 3, Heartbeat: &Heartbeat{}}} {
-		if got, err := queryReleased(t.Context(), client, "n", q, nil); err == nil || !strings.Contains(err.Error(), "promised") {
-			t.Errorf("%+v got %+v, %v", q, got, err)
-		}
-	}
 }
 
 // A primary takes equal digests as an acknowledgement of all its positions.

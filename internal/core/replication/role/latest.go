@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/core/replication/fate"
 	"github.com/lsnode/lsnode/node/api"
@@ -17,7 +16,7 @@ const MethodLatest = "node.latest"
 
 // Latest is the primary's knowledge of a database, which no other node's can be ahead of.
 type Latest struct {
-	Epoch      walstream.Epoch `json:"epoch"` // the primary's, or zero if its version does not report it
+	Epoch      walstream.Epoch `json:"epoch"` // the primary's
 	Registered bool            `json:"registered"`
 }
 
@@ -27,9 +26,7 @@ func (r *Roles) askPrimary(ctx context.Context, name string) (latest Latest, err
 	if primary == "" || primary == r.Cluster.Self() {
 		return r.HandleLatest(ctx, primary, name)
 	}
-	if err = r.Cluster.Call(ctx, primary, MethodLatest, name, &latest); rpc.Code(err) == rpc.CodeUnknownMethod {
-		return Latest{Registered: r.Cluster.State().IsRegistered(name)}, nil // the local state is all there is
-	}
+	err = r.Cluster.Call(ctx, primary, MethodLatest, name, &latest)
 	return latest, err
 }
 

@@ -4,27 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
-
-// MethodPages is the RPC that requests pages of a node's replica. Only primaries of earlier versions call
-// it.
-const MethodPages = "node.pages"
-
-// maxPagesBytes limits the page data in one response.
-const maxPagesBytes = 1 << 20
-
-type pagesRequest struct {
-	Database string   `json:"database"`
-	Pages    []uint32 `json:"pages"`
-}
-
-type pagesResponse struct {
-	Pages map[uint32][]byte `json:"pages"` // By page number. Omits pages that do not exist or would exceed maxPagesBytes.
-}
 
 // errSole reports that a damaged file on the primary cannot be repaired. A primary must become a follower
 // before its file is repaired, but no other node can take over its role.
@@ -58,38 +40,4 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 		return nil
 	}
 	return errors.New("no primary is known")
-}
-
-// HandlePages serves [MethodPages]. It returns the pages without verifying them, because the caller knows
-// their checksums.
-func (v *Verifier) HandlePages(ctx context.Context, _ string, body []byte) (_ any, err error) {
-	var request pagesRequest
-	if err := rpc.Decode(body, &request); err != nil {
-		return nil, err
-	}
-	d := v.Databases.Known(request.Database)
-	if d == nil {
-		return nil, rpc.Errorf(rpc.CodeBadRequest, "database %s is unknown on this node", request.Database)
-	}
-	s, err := d.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	resp := pagesResponse{Pages: map[uint32][]byte{}}
-	for i, no := range request.Pages {
-		if no == 0 || no > s.PageCount || i*int(s.PageSize) >= maxPagesBytes {
-			continue
-		}
-		buf := make([]byte, s.PageSize)
-		if err := s.ReadPages(no, buf); err != nil {
-			return nil, err
-		}
-		if no == 1 {
-			sqlitefile.Normalise(buf)
-		}
-		resp.Pages[no] = buf
-	}
-	d.Counts.ServedPages.Add(float64(len(resp.Pages)))
-	return resp, nil
 }

@@ -242,9 +242,6 @@ func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyReques
 		PagesRead: resp.Pages, Damaged: resp.Damaged, Pages: resp.Named, Repaired: resp.Repaired, Error: resp.Error,
 		Structure: resp.Structure,
 	}
-	if pagesPassed := request.Deep && resp.Error == "" && resp.Damaged == 0; pagesPassed && found.Structure == nil {
-		found.Structure = &api.Structure{State: api.StructureNotChecked, Detail: "the node runs an older version"}
-	}
 	if found.Structure.Failing() && found.Error == "" {
 		found.Error = malformedError(found.Structure).Error()
 	}
@@ -309,11 +306,6 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	if request.Deep {
 		if resp, err = v.startDeepCheck(d, request).await(ctx, d, request.StructureWait); err != nil || resp.Error != "" {
 			return resp, err
-		}
-		// A primary of an earlier version requests no structure check, and would call a malformed replica equal.
-		if known := d.Structure.Get().Status(); !request.Structure && known.Failing() {
-			resp.Error = malformedError(known).Error()
-			return resp, nil
 		}
 	}
 	if resp.At, resp.Sums, err = d.Sums(ctx); err != nil {
