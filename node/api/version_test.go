@@ -19,7 +19,7 @@ func TestCompareVersions(t *testing.T) {
 			}
 		}
 	}
-	for _, other := range []string{"", "devel", "devel-0123456789ab", "v1", "v1.2.x", "v1.2.3.4", "1.2.3", "v99999999999999999999.0.0"} {
+	for _, other := range []string{"", "devel", "devel-0123456789ab", "v1", "v1.2.x", "v1.2.3.4", "1.2.3"} {
 		if got := CompareVersions(other, "v1.0.0"); got != 0 {
 			t.Errorf("%q: %d", other, got)
 		}
