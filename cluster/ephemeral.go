@@ -17,9 +17,6 @@ import (
 //	member ── stops ──────────────▶ no trace in the state ── returns ──▶ discards its Raft state and joins again
 //	       ── silent for 5 minutes ─▶
 //	       ── lsnode remove ──────▶ State.Barred ─────────── returns ──▶ ErrRemoved
-//
-// The primary acts only through Raft commands that every version understands, so older members need no upgrade.
-// An older primary treats such a node as an ordinary read replica.
 
 const (
 	// ephemeralExpiry is how long an ephemeral replica may be silent before the primary removes it.

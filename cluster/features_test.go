@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,24 +16,55 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// downgrade makes a running non-voter behave like a released binary of the given level, until its next start. The
-// node loses the newer RPC methods, and greets the other nodes without a level.
+// downgrade makes a running non-voter behave like a binary of the given level, until its next start. The node loses the
+// exchange of levels, and greets the other nodes with that level.
 func (n *node) downgrade(level feature.Level) {
 	n.w.t.Helper()
 	testenv.Eventually(n.w.t, n.name+" has announced itself", func() bool { _, ok := n.c.Current(); return ok })
-	for method, since := range map[string]feature.Level{"cluster.features": feature.Reported,
-		"cluster.timing": feature.Timing, "cluster.sent": feature.Sinks, "cluster.tasks": feature.Tasks} {
-		if since > level {
-			n.c.Server.Handle(method, nil)
-		}
-	}
+	n.c.Server.Handle("cluster.features", nil)
 	for _, other := range n.w.others(n) {
-		greeting := map[string]any{"node": state.Node{ID: n.id}}
+		greeting := map[string]any{"node": state.Node{ID: n.id}, "featureLevel": level, "life": n.c.Life}
 		if err := n.c.Call(timeoutCtx(n.w.t), other.id, "cluster.greet", greeting, nil); err != nil {
 			n.w.t.Fatal(err)
 		}
 		testenv.Eventually(n.w.t, other.name+" knows the level of "+n.name, func() bool { return other.c.FeatureLevel(n.id) == level })
 	}
+}
+
+func TestMemberBelowTheOldestLevelIsReportedOnlyWhileItRuns(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w, first := startOne(t)
+		first.pinAddress()
+		old := w.add("old", func(c *cluster.Config) { c.Nonvoter = true })
+		old.start(first.c.Address())
+		old.downgrade(feature.Oldest - 1)
+		testenv.Eventually(t, "the report", func() bool { return slices.Equal(first.c.TooOld(), []string{"old"}) })
+		if !first.log.Contains(feature.TooOldRemedy) {
+			t.Error("the log lacks the remedy")
+		}
+
+		// After all nodes were stopped, the stored level is outdated.
+		old.kill()
+		first.kill()
+		first.start()
+		w.primary()
+		if names := first.c.TooOld(); len(names) > 0 {
+			t.Errorf("the stopped members %v are reported", names)
+		}
+	})
+}
+
+func TestJoinBelowTheOldestLevelIsRefused(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		w, first := startOne(t)
+		sender := w.add("sender", func(c *cluster.Config) { c.Nonvoter = true })
+		sender.start(first.c.Address())
+		request := map[string]any{"node": state.Node{ID: sender.id, Name: sender.name, Address: sender.c.Address(), Nonvoter: true}}
+		err := sender.c.Call(timeoutCtx(t), first.id, "cluster.join", request, nil)
+		if !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), feature.TooOld) {
+			t.Errorf("got %v, want a refusal of the version", err)
+		}
+	})
 }
 
 func TestFeatureLevelOutlivesMember(t *testing.T) { virtualtest.Run(t, testFeatureLevelOutlivesMember) }
@@ -47,7 +79,7 @@ func testFeatureLevelOutlivesMember(t *testing.T) {
 	}
 	dead, old := replica("dead"), replica("old")
 	dead.kill()
-	old.downgrade(feature.Timing)
+	old.downgrade(feature.Oldest)
 	old.kill()
 	first.kill()
 	first.start()
@@ -57,10 +89,10 @@ func testFeatureLevelOutlivesMember(t *testing.T) {
 		return later.c.FeatureLevel(dead.id) == feature.Current && len(later.c.State().Nodes) == 4
 	})
 	for _, n := range []*node{first, later} {
-		if err := n.c.AllSupport(timeoutCtx(t), feature.Timing); err != nil {
+		if err := n.c.AllSupport(timeoutCtx(t), feature.Oldest); err != nil {
 			t.Errorf("%s: dead members with a sufficient level block: %v", n.name, err)
 		}
-		err := n.c.AllSupport(timeoutCtx(t), feature.Reported)
+		err := n.c.AllSupport(timeoutCtx(t), feature.Current)
 		if !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), "node old ") || strings.Contains(err.Error(), "dead") {
 			t.Errorf("%s: got %v, want an error that names only the downgraded member", n.name, err)
 		}
@@ -69,7 +101,7 @@ func testFeatureLevelOutlivesMember(t *testing.T) {
 	old.start() // upgrade
 	recordsOnly, cancel := context.WithCancel(virtualtest.Context(t))
 	cancel()
-	testenv.Eventually(t, "the upgrade is known", func() bool { return later.c.AllSupport(recordsOnly, feature.Reported) == nil })
+	testenv.Eventually(t, "the upgrade is known", func() bool { return later.c.AllSupport(recordsOnly, feature.Current) == nil })
 
 	old.kill()
 	later.kill()
@@ -79,7 +111,7 @@ func testFeatureLevelOutlivesMember(t *testing.T) {
 	}
 	first.start()
 	w.primary()
-	err := first.c.AllSupport(timeoutCtx(t), feature.Timing)
+	err := first.c.AllSupport(timeoutCtx(t), feature.Oldest)
 	if !errors.Is(err, cluster.ErrUnreachable) || !strings.Contains(err.Error(), "lsnode remove dead") {
 		t.Errorf("got %v, want an error for members of unknown level", err)
 	}

@@ -8,8 +8,7 @@ import (
 )
 
 // TestGrant checks how a voter handles a request for a longer lease than it allows. It must grant a shorter
-// lease. If the request comes from an older version of lsnode, which would not notice the shortening, it must
-// return an error.
+// lease.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
@@ -26,9 +25,6 @@ func TestGrant(t *testing.T) {
 		for _, want := range []time.Duration{short, test.recorded} {
 			if got, err := c.grant(renewRequest{Epoch: 1, Lease: long, Shorter: true}); got != want || err != nil {
 				t.Errorf("auto %v: granted %v, %v; want %v", test.timing.Auto, got, err, want)
-			}
-			if got, err := c.grant(renewRequest{Epoch: 1, Lease: long}); (err == nil) != (want == long) {
-				t.Errorf("auto %v: granted %v, %v to an older binary", test.timing.Auto, got, err)
 			}
 			if err := c.voter.StoreRecord(0); err != nil {
 				t.Fatal(err)

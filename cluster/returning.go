@@ -20,8 +20,7 @@ type returnRequest struct {
 }
 
 // AnnounceReturn tells the voters whether this stopping primary has commits of the given epoch that no quorum has. If
-// so, the next election waits up to 30 seconds for this node to restart. Unreachable voters and older versions do not
-// wait.
+// so, the next election waits up to 30 seconds for this node to restart. Unreachable voters do not wait.
 func (c *Cluster) AnnounceReturn(ctx context.Context, epoch uint64, wait bool) {
 	c.returning.Store(wait)
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -191,8 +191,8 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool, cau
 }
 
 // prepareSuccessor asks the target to prepare for Raft leadership now, which shortens the time without a
-// writer. Errors are only logged: the switchover works without this step, and older versions do not support
-// it. The target dials all voters, so the wait is brief unless all of them respond.
+// writer. Errors are only logged: the switchover works without this step.
+// The target dials all voters, so the wait is brief unless all of them respond.
 func (c *Cluster) prepareSuccessor(ctx context.Context, target string, allRespond bool) (response prepareResponse) {
 	timeout := c.Timing().Renewal
 	if allRespond {

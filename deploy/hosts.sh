@@ -311,7 +311,7 @@ The new release is still running on:$deployed. Fix the error and run the same co
 # await [FLAGS] waits until the lsnode service on $host is ready, and stores a summary in $output.
 # After a failure it shows the last error of the other hosts too, because the cause may be there.
 await() {
-	output=$(on "$host" "lsnode setup --await ${1:-} 2>&1" </dev/null) && return
+	output=$(on "$host" "lsnode setup --await 2>&1" </dev/null) && return
 	failed=$host
 	for n in $all; do
 		load "$n"
@@ -410,7 +410,7 @@ fi
 
 for i in $all; do # check every host again: only the primary checks the archive, and the primary may have changed
 	load "$i"
-	await "$once" # an older lsnode removes these settings only if they are named
+	await
 	report "$host" "$output"
 done
 on "$host" 'lsnode status --data-dir /var/lib/lsnode' </dev/null

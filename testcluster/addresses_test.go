@@ -106,6 +106,18 @@ func (w *world) install(binary string, nodes iter.Seq2[int, *testcluster.Node]) 
 	}
 }
 
+// upgradeStopped stops all nodes, and starts them with the current version.
+func (w *world) upgradeStopped() {
+	for _, n := range slices.Backward(w.Nodes) {
+		testenv.Must(w.t, n.Terminate(time.Minute))
+	}
+	for _, n := range w.Nodes {
+		n.Binary = w.Binary
+		testenv.Must(w.t, w.StartNode(n))
+	}
+	testenv.Must(w.t, w.WaitSettled(w.ctx))
+}
+
 // awaitReport waits until the complete status of a node satisfies a condition.
 func (w *world) awaitReport(n *testcluster.Node, what string, ok func(api.Status) bool) {
 	w.t.Helper()
@@ -191,7 +203,7 @@ func TestUnreachableAddressesAreReported(t *testing.T) {
 	})
 }
 
-// A rolling upgrade replaces the public addresses only if they do not work. It starts from the last release that
+// An upgrade replaces the public addresses only if they do not work. It starts from the last release that
 // advertises them.
 func TestUpgradeKeepsOnlyWorkingAddresses(t *testing.T) {
 	t.Parallel()
@@ -204,9 +216,8 @@ func TestUpgradeKeepsOnlyWorkingAddresses(t *testing.T) {
 				n.Binary = older
 			}
 			testenv.Must(w.t, w.Start(w.ctx))
-			w.install(w.Binary, slices.Backward(w.Nodes))
+			w.upgradeStopped()
 			w.loseHosts(after, w.Nodes)
-			w.install(older, slices.Backward(w.Nodes))
 		})
 	}
 }
@@ -240,10 +251,8 @@ func TestUpgradeReturnsVotersToTheirNetwork(t *testing.T) {
 	w.Nodes = all
 	testenv.Must(w.t, w.StartNode(all[3]))
 	w.awaitAddresses(public)
-	w.install(w.Binary, slices.All(all)) // the first host has no --peers, and the replica stays old longest
+	w.upgradeStopped() // the first host has no --peers
 	w.loseHosts(openLayout, all[:1])
-	w.install(older, slices.All(all))
-	w.awaitAddresses(public)
 }
 
 // Behind NAT, the node learns of its host's new address only from its peers.

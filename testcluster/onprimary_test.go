@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -128,12 +127,8 @@ func TestOnPrimaryRunsCommands(t *testing.T) {
 		t.Errorf("the command has inherited the token:\n%s", remote.read())
 	}
 
-	// A server without the route responds as an older node does.
-	older := httptest.NewServer(api.New(api.Config{Tokens: func() []string { return []string{token} }}).Handler())
-	defer older.Close()
 	for _, mode := range []string{"--skip=false", "--skip", "--worker"} {
 		w.onPrimary(primary, "exit 7", mode, "--http", primary.HTTP, "--token", "a-token-of-another-cluster").expectExit(1, "token")
-		w.onPrimary(primary, "exit 7", mode, "--http", older.URL, "--token", token).expectExit(1, "older lsnode version")
 	}
 
 	// The worker exits only after its daemon has left both the process group and its parent.

@@ -94,6 +94,7 @@ func New(config Config, self, id string) *Member {
 	m.id.Store(&id)
 	m.Foreign = &mux.ForeignWatch{Own: m.ID, Logger: config.Logger}
 	m.features.table, m.features.next, m.features.asked = feature.Table{}, map[string]time.Time{}, map[string]bool{}
+	m.features.tooOld = map[string]bool{}
 	m.Server = rpc.NewServer(m.logger)
 	m.Machine = NewMachine(&m.changed, config.Logger)
 	m.Machine.onFailure = m.SetRemoved

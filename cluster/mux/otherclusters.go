@@ -4,8 +4,7 @@
 // therefore offers its cluster ID as an additional ALPN protocol in every handshake. A member of another cluster
 // selects that protocol, sends its own cluster ID and closes the connection, so no handler ever sees the peer.
 //
-// A node that is not a member yet offers no ID, and accepts any. So does an older version, which never selects the
-// additional protocol.
+// A node that is not a member yet offers no ID, and accepts any.
 
 package mux
 

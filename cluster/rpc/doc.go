@@ -17,8 +17,7 @@
 //
 // Calls are multiplexed on a connection and may complete in any order, so a slow request does not delay
 // others. A deadline is sent as the remaining time, because clocks differ. A method can stream its response
-// as [Parts], which saves a round trip per part. Older versions of lsnode do not understand parts, so a
-// method must send them only if the request asks for them.
+// as [Parts], which saves a round trip per part. It must do so only if the request asks for them.
 //
 // Except for [Client.Subscribe], a call is sent at most once, because only the caller knows whether a retry
 // is safe. The error indicates how far the call got: [ErrUnreachable] means that the peer did not receive

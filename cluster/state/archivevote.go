@@ -2,8 +2,7 @@ package state
 
 import "fmt"
 
-// ArchiveVote configures the archive as the third voter of a two-host cluster. Older versions exit on reading
-// the related Raft commands, so the leader enables it only once all members support it.
+// ArchiveVote configures the archive as the third voter of a two-host cluster.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
 	// A two-host cluster can have a tie-breaking voter, whose state is stored in the archive. ID is that

@@ -13,8 +13,6 @@ import (
 // The databases that have the same name in turn are its incarnations. Positions continue from one to the next: all
 // positions of the deleted one are at or before End, and the next one starts with the following TXID. Wherever data
 // of a name turns up later, its position therefore shows which incarnation it belongs to.
-//
-// Older versions of lsnode exit on reading this command.
 type DeleteDatabase struct {
 	Name string `json:"name"`
 	// End is the current primary's epoch and the database's last TXID. It has no checksum. A cluster that is

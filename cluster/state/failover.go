@@ -110,7 +110,7 @@ type Opened struct {
 	Opened   time.Time `json:"opened,omitzero"`
 	Wrote    time.Time `json:"wrote,omitzero"`
 	OutageMS float64   `json:"outageMS,omitempty"`
-	// These fields are as in [Failover]. Older versions ignore them.
+	// These fields are as in [Failover].
 	ApplicationOutageMS float64   `json:"applicationOutageMS,omitempty"`
 	Application         string    `json:"application,omitempty"`
 	Served              time.Time `json:"served,omitzero"`

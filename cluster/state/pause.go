@@ -4,8 +4,6 @@ import "time"
 
 // A Pause disables automatic failover: only the last primary or the target of a switchover may be promoted. The
 // restriction does not apply once the last primary has left the cluster.
-//
-// Older binaries do not know this type, so a state that they save loses the pause.
 type Pause struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"` // name of the node on which the pause was requested
@@ -14,8 +12,7 @@ type Pause struct {
 	Heir string `json:"heir,omitempty"`
 }
 
-// SetPause pauses or resumes automatic failover. Older binaries do not accept this command, so upgrade all
-// nodes before pausing.
+// SetPause pauses or resumes automatic failover.
 type SetPause struct {
 	Pause *Pause `json:"pause,omitempty"` // nil resumes failover
 }

@@ -11,8 +11,6 @@ import (
 //
 // The command is needed only if the promotion did not record that commit, for example because the database was
 // unregistered then.
-//
-// Older versions of lsnode exit on reading this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`

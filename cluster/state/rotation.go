@@ -60,7 +60,7 @@ type Rotation struct {
 }
 
 // BeginRotation starts a token rotation. It has no effect if the cluster is already rotating to the new token
-// or has finished doing so. Older binaries do not accept this command, so upgrade all nodes first.
+// or has finished doing so.
 type BeginRotation struct {
 	From   string    `json:"from"`
 	To     string    `json:"to"`

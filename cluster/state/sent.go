@@ -20,8 +20,7 @@ const (
 // database and a consumer counts as one stream, and the limit is MaxSent.
 var ErrManySent = errors.New("too many change sinks")
 
-// The Sent type is the Raft command that saves the progress of change data capture. Older binaries exit when
-// they read this command, so it is proposed only if all members support it.
+// The Sent type is the Raft command that saves the progress of change data capture.
 type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.

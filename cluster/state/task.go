@@ -81,11 +81,9 @@ type Task struct {
 
 // BeginTask is the Raft command that starts an attempt at a run-once task, such as a schema migration.
 // Task.Node and Task.Epoch must match the current primary.
-//
-// Older binaries exit on reading this command, so it is not proposed if a reachable member is too old.
 type BeginTask struct {
 	Task Task `json:"task"`
-	// Again allows repeating a task that has succeeded. Older binaries ignore it, and reject the command.
+	// Again allows repeating a task that has succeeded.
 	Again bool `json:"again,omitempty"`
 }
 

@@ -32,7 +32,7 @@ func (h TaskHistory) State() *State {
 func (h TaskHistory) Equal(other TaskHistory) bool { return reflect.DeepEqual(h, other) }
 
 // Rollback records that a database's content was replaced with that of an earlier commit. It is also the Raft command
-// that adds the record, or updates the one with the same ID. Older binaries exit on reading that command.
+// that adds the record, or updates the one with the same ID.
 //
 // A rollback is recorded as pending before its commit, and again afterwards. A crash in between thus leaves the
 // affected tasks in doubt, instead of wrongly applied or undone.

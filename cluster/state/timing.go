@@ -26,7 +26,6 @@ const (
 )
 
 // TimingChange is a Raft command that changes the cluster's timing level. The level sets the lease duration.
-// Older binaries exit on reading this command.
 //
 // Changes are numbered in Seq, and a change is rejected unless it has the next number. This keeps a node with
 // outdated state from overwriting a newer change.

@@ -14,9 +14,4 @@ if [ "$1" = purge ] || { [ "$1" = 0 ] && [ ! -e /var/lib/lsnode/identity.json ];
 		/etc/lsnode/lsnode.yml.rpmnew /etc/lsnode/lsnode.yml.dpkg-dist /etc/lsnode/lsnode.yml.dpkg-old /etc/lsnode/lsnode.yml.before-exec
 	rmdir $dropins /etc/lsnode 2>/dev/null || true
 fi
-# In a downgrade to a package that ships lsnode.yml, dpkg has just unpacked that example. Without it, dpkg keeps the
-# settings instead of asking whether to replace them.
-if [ "$1" = upgrade ] && [ -e /etc/lsnode/lsnode.yml ]; then
-	rm -f /etc/lsnode/lsnode.yml.dpkg-new
-fi
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

@@ -24,7 +24,7 @@ const (
 	ApplicationRunning    ApplicationState = "running"
 	ApplicationRestarting ApplicationState = "restarting" // "lsnode restart-app" is restarting the application
 	ApplicationFailing    ApplicationState = "failing"    // the process has failed, or a job worker cannot start
-	// ApplicationUnknown is reported for another node that is unreachable or runs an older version.
+	// ApplicationUnknown is reported for another node that is unreachable.
 	ApplicationUnknown ApplicationState = "unknown"
 )
 

@@ -37,7 +37,7 @@ type KeptFile struct {
 	Path string `json:"path"`
 }
 
-// deleteDatabase has a route of its own, because an older node would ignore a parameter of unregister.
+// deleteDatabase unregisters a database and deletes its files.
 func (s *Server) deleteDatabase(w http.ResponseWriter, r *http.Request) {
 	s.runChange(w, r, func(ctx context.Context) (any, error) {
 		d, ok := s.cfg.Backend.(Deleter)

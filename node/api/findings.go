@@ -20,8 +20,7 @@ type Finding struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-// Code identifies a condition that programs act on, whatever the wording of its message. Most messages have no code, and
-// older versions send none.
+// Code identifies a condition that programs act on, whatever the wording of its message. Most messages have no code.
 type Code string
 
 // The codes of findings, and of a database's error and warning.

@@ -70,7 +70,7 @@ type OnceStep struct {
 	Since time.Time `json:"since,omitzero"`
 	// Warning is set with OnceRun or OnceDone if the release's checksum may miss new migrations or repeat a script.
 	Warning string `json:"warning,omitempty"`
-	// EveryDeploy confirms with OnceDone that the node applied [Once.EveryDeploy]. Earlier versions ignore it.
+	// EveryDeploy confirms with OnceDone that the node applied [Once.EveryDeploy].
 	EveryDeploy bool `json:"everyDeploy,omitempty"`
 	// MayFail is set with OnceRun if a deploy returns to an earlier release. A failure of the command is then only a
 	// warning.

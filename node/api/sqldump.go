@@ -40,7 +40,7 @@ func (s *Server) serveDump(w http.ResponseWriter, r *http.Request) {
 	if start, _ := dump.Peek(len(dumpStart)); string(start) != dumpStart {
 		_ = body.Close()
 		writeSQLError(w, &SQLError{http.StatusServiceUnavailable, "DUMP_FAILED", fmt.Sprintf("dump %s: the node that "+
-			"has the database failed, or runs an earlier version of lsnode; retry, or upgrade that node", q.Database)})
+			"has the database failed; retry", q.Database)})
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

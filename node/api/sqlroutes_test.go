@@ -196,8 +196,7 @@ func TestDumpIsCompleteOrAborted(t *testing.T) {
 		dumpStart + rows + "COMMIT;\n":                200,
 		dumpStart + rows:                              0,
 		dumpStart + "ROLLBACK; -- because: COMMIT;\n": 0,
-		// An older lsnode version does not understand dump requests and returns ordinary query results. The
-		// client must get an error instead of those results.
+		// The client must get an error instead of anything that is not a dump.
 		pipelineResponse(): 503,
 	} {
 		n.response = response

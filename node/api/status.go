@@ -59,8 +59,7 @@ type Status struct {
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
 	Disks     []Disk     `json:"disks"` // file systems that the node writes to, each listed once
-	// Timing describes the cluster's timing level, which sets the lease duration and election timeouts. Older
-	// lsnode versions omit it.
+	// Timing describes the cluster's timing level, which sets the lease duration and election timeouts.
 	Timing *Timing `json:"timing,omitempty"`
 	// NATS is the status of the external NATS server. It is omitted if the embedded server is used.
 	NATS *NATS `json:"nats,omitempty"`
@@ -91,10 +90,10 @@ type Status struct {
 	// primary.
 	Settings *Settings `json:"settings,omitempty"`
 	// Problems lists what needs an operator's attention. It includes the other nodes' own problems only in the results of
-	// [Client.ClusterStatus] and [Client.Overview]. It is empty if there are none, and nil from older versions.
+	// [Client.ClusterStatus] and [Client.Overview]. It is empty if there are none.
 	Problems []Finding `json:"problems,omitzero"`
 	// Notices lists what an operator should know, although it does not fail the health check. A notice's Remedy may be
-	// empty. The list is empty if there are none, and nil from older versions.
+	// empty. The list is empty if there are none.
 	Notices []Finding `json:"notices,omitzero"`
 	// LocalFiles lists the paths of the databases in a follower's watched directory that the cluster does not have, and
 	// that are no problem, such as caches or copies.
@@ -120,7 +119,7 @@ type Node struct {
 	Voter   bool   `json:"voter"`
 	Alive   bool   `json:"alive"`
 	Version string `json:"version"` // the lsnode version that it last reported; empty if unknown
-	// DiskFull means that the node is alive and reports a full disk. Older versions never report it.
+	// DiskFull means that the node is alive and reports a full disk.
 	DiskFull bool `json:"disk_full,omitempty"`
 	// NoPromote means that the node is never primary, because it runs with --no-promote or is a witness.
 	NoPromote bool `json:"no_promote,omitempty"`
@@ -131,7 +130,7 @@ type Node struct {
 	ReadReplica bool `json:"read_replica,omitempty"`
 	Ephemeral   bool `json:"ephemeral,omitempty"`
 	// Problem is the problem that a live node last reported. A voter reports only [ProblemNotReady], if it
-	// keeps failing to replicate or has stalled. Older versions never report one.
+	// keeps failing to replicate or has stalled.
 	Problem Problem `json:"problem,omitempty"`
 	// Application and JobWorker are the last reported states of the node's --exec and --exec-primary processes.
 	// Each is omitted if the node is known to have no such process.

@@ -74,7 +74,7 @@ func (l *syncLink) connect(ctx context.Context, file confirm.File) (Synced, erro
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
 	// The connection was not upgraded to the sync protocol. The response is either an error, or the sync result
-	// from an older node that ignored the Upgrade header.
+	// if a proxy has dropped the Upgrade header.
 	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 		var synced Synced
 		err := l.client.readResponse(resp, &synced)

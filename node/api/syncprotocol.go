@@ -18,7 +18,7 @@ import (
 // client requests one sync. The node responds with a line that holds the status code and JSON body of the
 // equivalent HTTP response. This takes a fraction of the CPU time of an HTTP request.
 //
-// A line may hold a [fileQuery], which older nodes ignore.
+// A line may hold a [fileQuery].
 const syncProtocol = "lsnode-sync"
 
 // maxPathHint limits the part of a path that a request carries. It exceeds the part that can form a database's name.

@@ -36,7 +36,7 @@ func TestPackageKeepsSettings(t *testing.T) {
 					}
 					h.do(works)
 				}
-				h.do("cd /usr/share/doc/lsnode; runuser -u app -- wc README.md docs/archive.md docs/reference/messages.md deploy/alerts.yml")
+				h.do("cd /usr/share/doc/lsnode; runuser -u app -- wc README.md docs/archive.md docs/reference/recovery.md deploy/alerts.yml")
 				h.do(manager.remove + " lsnode")
 				install(currentPackage)
 				h.do("systemctl enable --now lsnode; " + works)

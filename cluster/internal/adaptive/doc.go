@@ -15,8 +15,6 @@
 // whatever its --timing setting.
 //
 // The polls also return each member's --timing setting. If a voter has a fixed value, that value decides the level.
-// Older versions of lsnode exit on reading a change of level, so the first change requires a sufficient feature
-// level of every member, alive or not.
 //
 // Packages lease and pacing hold the rules for choosing a level. Safety does not depend on this package. At worst,
 // a node that misses a change grants or requests a lease of a different duration.

@@ -14,16 +14,14 @@ import (
 )
 
 // A setting is a member's response to a poll. It describes the member's --timing flag, which controls the lease
-// duration. Settings are not stored in the members' Raft entries, because a leader that runs an older lsnode would
-// drop them.
+// duration.
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
 	Uptime time.Duration `json:"uptime"` // the member's process uptime
-	// Slowest is the member's longest round trip to a voter or to a host that is about to vote. Older versions omit
-	// it.
+	// Slowest is the member's longest round trip to a voter or to a host that is about to vote.
 	Slowest link `json:"slowest,omitzero"`
-	// Sync is the typical duration of the member's fsyncs. Older versions omit it.
+	// Sync is the typical duration of the member's fsyncs.
 	Sync time.Duration `json:"sync,omitempty"`
 }
 

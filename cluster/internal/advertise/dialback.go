@@ -38,7 +38,7 @@ type response struct {
 	Life    string   `json:"life"`              // the ID of the peer's process
 	Source  string   `json:"source,omitempty"`  // the request's source address, with the sender's port
 	Reached []string `json:"reached,omitempty"` // the addresses that led to the sender's process
-	Settled string   `json:"settled,omitempty"` // the peer's own address, unless it is provisional; older versions omit it
+	Settled string   `json:"settled,omitempty"` // the peer's own address, unless it is provisional
 
 	node  string // the peer's node ID
 	asked string // the address at which it was asked

@@ -74,7 +74,7 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 //
 // The file has two lines. Each update overwrites the older line, so a torn write leaves the other intact.
 //
-// The first versions of lsnode kept these values in the log store. At startup, newer values there take precedence.
+// [Recover] stores its raised term in the log store, so newer values there take precedence at startup.
 type ballots struct {
 	store   *raftboltdb.BoltStore
 	path    string
@@ -126,7 +126,7 @@ func (b *ballots) read() error {
 	return nil
 }
 
-// stored returns the term and vote from the bbolt log store, where older versions of lsnode keep them.
+// stored returns the term and vote from the bbolt log store.
 func (b *ballots) stored() (s ballot, err error) {
 	absent := func(err error) error {
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {

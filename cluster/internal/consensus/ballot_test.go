@@ -104,6 +104,43 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
+// "lsnode recover" stores its raised term in the log store, and so did the first releases with every vote.
+func TestNewerBallotInTheLogStoreTakesPrecedence(t *testing.T) {
+	dir := t.TempDir()
+	_, store := openBoth(t, dir)
+	storeVote := func(term uint64, candidate string) {
+		for _, key := range []string{keyTerm, keyVoteTerm} {
+			if err := store.SetUint64([]byte(key), term); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := store.Set([]byte(keyCandidate), []byte(candidate)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	reopen := func() *ballots {
+		b, err := openBallots(dir, store)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	storeVote(3, "a")
+	b := reopen()
+	expectBallot(t, b, 3, 3, "a")
+	vote(t, b, 4, "b")
+	expectBallot(t, reopen(), 4, 4, "b")
+	storeVote(5, "c")
+	expectBallot(t, reopen(), 5, 5, "c")
+
+	// The term and the vote are compared separately.
+	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
+		t.Fatal(err)
+	}
+	storeVote(7, "d")
+	expectBallot(t, reopen(), 9, 7, "d")
+}
+
 func TestBadBallots(t *testing.T) {
 	for text, want := range map[string]string{"": "damaged", "{}": "damaged", `{"version":2}`: "upgrade this node"} {
 		dir := t.TempDir()

@@ -27,10 +27,9 @@ type Member struct {
 	Role     string // the role that the node last announced
 	Epoch    uint64 // the epoch that the node last announced
 	Alive    bool   // gossip believes that the node is alive, which may be wrong
-	DiskFull bool   // one of the node's disks is full; older versions of lsnode never report this
+	DiskFull bool   // one of the node's disks is full
 	Problem  string // the problem that the node last announced; empty if the node is not alive
-	// Application is the last announced state of the node's application. It is empty if the node is not alive or
-	// runs an older version.
+	// Application is the last announced state of the node's application. It is empty if the node is not alive.
 	Application string
 }
 

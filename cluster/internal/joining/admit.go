@@ -39,7 +39,7 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
 	if r.FeatureLevel < max(feature.Oldest, j.member.State().FeatureLevel()) {
-		return joinResponse{}, fmt.Errorf("admit node %s: %w: it runs an older lsnode; upgrade it, then join", r.Node.Name, member.ErrInvalid)
+		return joinResponse{}, fmt.Errorf("admit node %s: %w: it %s; upgrade it, then join", r.Node.Name, member.ErrInvalid, feature.TooOld)
 	}
 	// The joining node has seen a higher epoch than this primary's, so it would reject this primary. GoBeyond
 	// forces a new election in an even higher epoch.

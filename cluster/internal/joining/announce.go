@@ -91,8 +91,7 @@ const unreachableWarnAfter = 5 * time.Second
 const announceWarnInterval = time.Minute
 
 // awaitOutdated blocks until this node has had no leader for longer than an election takes, has moved from the
-// announced address, or ctx is done. It also returns if an ephemeral replica finds that the cluster has not recorded it
-// as such.
+// announced address, or ctx is done. An ephemeral replica without a leader waits at most reannounceInterval.
 func (j *Joining) awaitOutdated(ctx context.Context, announced string) {
 	limit := 5*j.member.Timing().Raft + time.Second
 	var recheck <-chan time.Time
@@ -114,7 +113,7 @@ func (j *Joining) awaitOutdated(ctx context.Context, announced string) {
 		case <-timeout:
 			return
 		case <-recheck:
-			if j.unrecorded() || timeout != nil {
+			if timeout != nil {
 				return
 			}
 		case <-changed:

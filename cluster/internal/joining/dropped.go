@@ -51,8 +51,7 @@ func (j *Joining) peerTimeout() time.Duration {
 }
 
 // NoticeTime is how long a primary may need to start up and notify the members that "lsnode recover" has
-// removed. A removed member that runs an older lsnode may campaign for primary before it gets the notice.
-// Voters therefore block its elections for up to NoticeTime.
+// removed. A candidate that meets a much higher epoch waits up to NoticeTime for that notice.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is the archive's record that "lsnode recover" rebuilt this cluster on another node after a

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
-// reannounceInterval is how often an ephemeral replica checks that the cluster has recorded it as such.
+// reannounceInterval is how often an ephemeral replica without a leader announces itself, in case it has expired.
 const reannounceInterval = 10 * time.Second
 
 // PrepareReturn makes this ephemeral replica, which is no longer a member, join again at its next start. Its Raft
@@ -99,11 +98,4 @@ func (j *Joining) rejectStranger(ctx context.Context, r nodeRequest) error {
 		return member.ErrNoPrimary
 	}
 	return member.ErrExpired
-}
-
-// unrecorded reports whether the cluster lists this ephemeral replica as a permanent member. An older node drops
-// the setting when it forwards or records an announcement, or writes a Raft snapshot.
-func (j *Joining) unrecorded() bool {
-	n, ok := j.member.State().Nodes[j.member.Self()]
-	return ok && !n.Ephemeral && j.config.Node.Ephemeral && !slices.Contains(j.member.Voters(), n.ID)
 }

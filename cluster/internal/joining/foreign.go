@@ -23,7 +23,7 @@ const aloneFile = "alone"
 func (j *Joining) alonePath() string { return filepath.Join(j.config.DataDir, aloneFile) }
 
 // checkCluster returns an error that wraps [mux.ErrForeignCluster] if the node at address belongs to another cluster. The
-// handshake normally finds that out, but not with an older version.
+// handshake normally finds that out; this is a second defense.
 func (j *Joining) checkCluster(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, j.peerTimeout())
 	defer cancel()

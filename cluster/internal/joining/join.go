@@ -128,19 +128,16 @@ func (j *Joining) nodeRecord() state.Node {
 
 type nodeRequest struct {
 	Node state.Node `json:"node"`
-	Life string     `json:"life,omitempty"` // random ID of the process; older versions omit it
-	// FeatureLevel is the level of the sender's binary. Older versions omit it, also when they forward a request.
+	Life string     `json:"life,omitempty"` // random ID of the process
+	// FeatureLevel is the level of the sender's binary.
 	FeatureLevel feature.Level `json:"featureLevel,omitempty"`
 	// Cluster is the ID of the cluster whose databases the sender has. It is empty for a new node.
 	Cluster string `json:"cluster,omitempty"`
 	// Promised is the sender's minimum epoch: the sender rejects any primary with a lower one. Only a join
 	// request sets it.
 	Promised uint64 `json:"promised,omitempty"`
-	// KnowsArchiveVote is set by a joining node whose binary supports the archive voter (an object store that
-	// casts the third vote).
-	KnowsArchiveVote bool `json:"knowsArchiveVote,omitempty"`
-	// KnowsTimingLevels is set by a joining node whose binary can read the Raft commands that change the
-	// cluster's lease duration (its timing level).
+	// KnowsArchiveVote and KnowsTimingLevels are always true. A node of feature level 5 otherwise refuses the join.
+	KnowsArchiveVote  bool `json:"knowsArchiveVote,omitempty"`
 	KnowsTimingLevels bool `json:"knowsTimingLevels,omitempty"`
 	// FixedLease is the lease duration that the joining node's --timing sets. It is zero if the node uses
 	// automatic timing.

@@ -33,8 +33,7 @@ const (
 	// methodJoin requests admission to the cluster. A node that is not the leader forwards the request to the
 	// leader, as it does for methodJoinWitness, methodAnnounce and methodForget.
 	methodJoin = "cluster.join"
-	// methodJoinWitness is the join request of a witness, a voter without databases. It is a separate method so
-	// that an older primary fails the request instead of admitting the witness as a replica.
+	// methodJoinWitness is the join request of a witness, a voter without databases. It has further checks.
 	methodJoinWitness = "cluster.joinWitness"
 	methodAnnounce    = "cluster.announce" // reports a member's current address and settings
 	// methodForget asks a cluster to remove the sender. A node on which "lsnode recover" was run by mistake

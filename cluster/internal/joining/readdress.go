@@ -18,7 +18,7 @@ import (
 // with its own Raft state, to find out whether that state is up to date. It also reports if the
 // leader cannot connect to the node.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (announceResponse, error) {
-	// The handshake lets an older version through. A retryable error makes it try its other peers.
+	// The handshake normally rejects such a node. A retryable error makes it try its other peers.
 	if j.member.Foreign.Differs(r.Cluster) {
 		return announceResponse{}, fmt.Errorf("%w: %w", member.ErrUnreachable, j.member.Foreign.Note(r.Cluster, r.Node.Address))
 	}

@@ -19,7 +19,6 @@ func TestCheckTiming(t *testing.T) {
 	node := func(id string, fixedLease time.Duration) nodeRequest {
 		return nodeRequest{Node: state.Node{ID: id}, KnowsTimingLevels: true, FixedLease: fixedLease}
 	}
-	older := nodeRequest{Node: state.Node{ID: "new"}}
 	const shorter = "join without --timing"
 	for _, c := range []struct {
 		name    string
@@ -36,8 +35,6 @@ func TestCheckTiming(t *testing.T) {
 		{"lan joins auto at a raised level", autoAtWAN, raised, node("new", lan.Lease), ""},
 		{"a member with lan repeats its join", wan, nil, node("member", lan.Lease), ""},
 		{"a node with lan returns after a recovery", wan, nil, node("dropped", lan.Lease), ""},
-		{"an older binary joins before any level change", wan, nil, older, ""},
-		{"an older binary joins after a level change", autoAtWAN, raised, older, "upgrade it"},
 	} {
 		s := &state.State{TimingChanges: c.changes, Nodes: map[string]state.Node{"member": {}},
 			Dropped: map[string]state.Node{"dropped": {}}}

@@ -27,9 +27,9 @@ type Fitness struct {
 	Abstains bool `json:"abstains"`
 	Priority int  `json:"priority"`
 	Full     bool `json:"full,omitempty"` // a disk of the node is full
-	// CannotArchive is true if the node knows that it could not continue the archive. Older versions omit it.
+	// CannotArchive is true if the node knows that it could not continue the archive.
 	CannotArchive bool `json:"cannotArchive,omitempty"`
-	// RanksArchive is always true. Version aea6dfb5 otherwise ignores CannotArchive.
+	// RanksArchive is always true. A node of feature level 5 otherwise ignores CannotArchive.
 	RanksArchive bool `json:"ranksArchive,omitempty"`
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Keys in the object metadata of an epoch's manifest. Older versions ignore them.
+// Keys in the object metadata of an epoch's manifest.
 const (
 	metaInDBDir = "lsnode-in-db-dir" // "true" or "false"
 	// metaPathSum identifies a path outside --db-dir by its checksum, because the path may be too long for metadata.

@@ -99,9 +99,8 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 			if v.Progress != nil {
 				v.Progress.update(&db)
 			}
-			// The primary knows best whether it lags. With an older one, a single transaction can be a deferred
-			// renewal of the schema version.
-			if state == api.ArchiveLagging && (v.Progress != nil || db.Backlog == 1 && v.ID != "" && a.endsWithOwnCommit(d.Name)) {
+			// The primary knows best whether it lags.
+			if state == api.ArchiveLagging && v.Progress != nil {
 				state = api.ArchiveOK
 			}
 			db.Error, db.Warning = cmp.Or(v.Errors[d.Name], db.Error), v.Warnings[d.Name]
@@ -110,12 +109,6 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 		places = append(places, place)
 	}
 	return places
-}
-
-// endsWithOwnCommit reports whether the last logged transaction of a database comes from lsnode, not from the WAL.
-func (a *Archives) endsWithOwnCommit(name string) bool {
-	last, _ := a.TXLog.LastHeader(name)
-	return last.Kind == walstream.KindPages && last.Place == (walstream.WALPosition{})
 }
 
 // primaryDatabaseStatus returns the archive status of one database as the primary sees it. Set empty to true if

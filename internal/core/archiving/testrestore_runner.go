@@ -31,8 +31,7 @@ type TestRestoreResponse struct {
 	Result  restore.Result `json:"result"`
 	Damaged bool           `json:"damaged,omitempty"` // If set, the Error field describes damage to the archive.
 	Error   string         `json:"error,omitempty"`
-	// Cold is set if Error describes an object in cold storage. Older versions omit it, so the test moves on to the next
-	// node, and finally to the primary.
+	// Cold is set if Error describes an object in cold storage.
 	Cold bool `json:"cold,omitempty"`
 }
 

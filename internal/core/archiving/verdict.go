@@ -46,8 +46,8 @@ type verdict struct {
 	// Warnings holds, by database name, why expired objects stay in the store.
 	Warnings  map[string]string     `json:"warnings,omitempty"`
 	Retention *api.ArchiveRetention `json:"retention,omitempty"`
-	Newest    string                `json:"newest,omitempty"`   // see [archiver.Archiver.Newest]
-	Progress  *progress             `json:"progress,omitempty"` // nil from older versions
+	Newest    string                `json:"newest,omitempty"` // see [archiver.Archiver.Newest]
+	Progress  *progress             `json:"progress,omitempty"`
 
 	// elsewhere is set by a follower if the primary has no such destination.
 	elsewhere bool
@@ -99,7 +99,7 @@ func (p *progress) update(db *api.ArchiveDatabase) {
 // receives it fills in the unexported fields: which primary it asked, and when.
 type verdicts struct {
 	Places []verdict `json:"places"`
-	// NamesUploads is always true. Version aea6dfb5 otherwise reads the archive more often.
+	// NamesUploads is always true. A node of feature level 5 otherwise reads the archive more often.
 	NamesUploads bool `json:"namesUploads,omitempty"`
 
 	primary state.Primary

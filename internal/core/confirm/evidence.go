@@ -31,7 +31,7 @@ type Period struct {
 	Nodes    []string `json:"nodes"`
 }
 
-// Evidence is what a node adds to a failed sync. Older nodes add nothing, and older clients ignore it.
+// Evidence is what a node adds to a failed sync.
 type Evidence struct {
 	HandedOver *Period `json:"handed_over,omitempty"`
 	// Pending means that the primary is opening or handing over the database, so the outcome will soon be known.

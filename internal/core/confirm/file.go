@@ -14,8 +14,7 @@ type File struct {
 	Path string
 }
 
-// DiffersFrom reports whether f is known to be another file than the one with the given ID. An older node reports
-// no ID.
+// DiffersFrom reports whether f is known to be another file than the one with the given ID.
 func (f File) DiffersFrom(id string) bool { return f.ID != "" && id != "" && f.ID != id }
 
 type fileKey struct{}

@@ -34,6 +34,8 @@ type Situation struct {
 	// RecoveredReplica means that this node has run with --nonvoter ever since "lsnode recover", and so keeps the primary role.
 	RecoveredReplica bool
 
+	TooOld []string // the running members whose version is no longer supported
+
 	Witness bool // this node has no databases
 	// Informed is a live voter, if this node has no vote. Only voters take part in elections and use the archive's vote.
 	// For a read replica, it can also be the second of two hosts.

@@ -1,5 +1,4 @@
 // Package notices derives what an operator should know about a cluster, although it does not fail the health check.
-// It needs only a status, so "lsnode status" can also apply it to the response of an older node.
 package notices
 
 import (
@@ -135,7 +134,7 @@ func (l *list) settings() {
 	}
 	l.nodes(health.KindArchive, "backups stop after a failover to that host, so run lsnode status there", "%s cannot write to the archive",
 		func(n api.Node) bool { return slices.Contains(s.CannotArchive, n.Name) })
-	l.nodes(health.KindUnknown, "", "settings not compared: no report from %s (just started, or an older version)",
+	l.nodes(health.KindUnknown, "", "settings not compared: no report from %s (just started)",
 		func(n api.Node) bool { return n.Alive && slices.Contains(s.Unreported, n.Name) })
 }
 

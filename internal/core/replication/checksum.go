@@ -9,7 +9,7 @@ import (
 )
 
 // MethodLookupChecksum is the RPC that asks a node for the last position in its transaction log at which a
-// database had a given checksum. Earlier versions of lsnode do not implement it.
+// database had a given checksum.
 const MethodLookupChecksum = "node.stood"
 
 type lookupChecksumRequest struct {

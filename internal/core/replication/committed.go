@@ -17,7 +17,7 @@ import (
 
 // MethodCommitted is the RPC through which a follower learns how far a database's commits are durable on a
 // quorum. The primary streams the highest such TXID as it advances. Heartbeats carry the same TXID with more
-// delay. Earlier versions of lsnode lack this RPC and rely on the heartbeats.
+// delay.
 const MethodCommitted = "node.final"
 
 type committedRequest struct {

@@ -41,10 +41,6 @@ func (x *exchange) date(h *quorum.Heartbeat, now time.Time) database.Heartbeat {
 	if h.Clock != 0 {
 		beat.Clock = time.UnixMilli(h.Clock)
 	}
-	if h.Echo == nil { // An earlier version allows no better estimate.
-		beat.Sampled, beat.ClockAt = now, now
-		return beat
-	}
 	if elapsed := h.Echo.Stamp - x.origin; elapsed <= uint64(now.Sub(x.start)) {
 		responded := x.start.Add(time.Duration(elapsed))
 		beat.ClockAt = responded.Add(min(h.Echo.Held, now.Sub(responded)))
@@ -62,8 +58,6 @@ func (x *exchange) answer(h *quorum.Heartbeat, own map[string]walstream.Position
 	switch {
 	case resp.Equal:
 		primary, x.primary = own, own
-	case h.Echo == nil:
-		primary = h.Positions
 	case h.Positions != nil:
 		primary, x.primary = h.Positions, h.Positions
 	default:
@@ -72,9 +66,6 @@ func (x *exchange) answer(h *quorum.Heartbeat, own map[string]walstream.Position
 		} else {
 			primary, resp.Resend = h.Echo.Changed, true
 		}
-	}
-	if h.Echo == nil {
-		return primary
 	}
 	if h.Echo.Stamp == x.sent.stamp {
 		x.echoed = x.sent

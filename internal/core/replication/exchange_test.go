@@ -36,9 +36,6 @@ func TestHeartbeatIsDatedByItsEcho(t *testing.T) {
 	if beat := newExchange(start).date(&second, ms(9000)); !beat.Sampled.IsZero() {
 		t.Error("the stamp of another process is accepted")
 	}
-	if beat := x.date(&quorum.Heartbeat{}, ms(9000)); !beat.Sampled.Equal(ms(9000)) {
-		t.Error("the heartbeat of an earlier version is not dated by its arrival")
-	}
 }
 
 // loggedEnds is a log with many databases, of which the test moves the positions.
@@ -112,11 +109,11 @@ func TestHeartbeatRevealsDatabaseMissingFromState(t *testing.T) {
 	l, stale := &FollowerSession{exchange: newExchange(time.Now())}, &state.State{Databases: []string{"app"}}
 	own := map[string]walstream.Position{"app": dbtest.At(1, 1)}
 	all := map[string]walstream.Position{"app": dbtest.At(1, 1), "new": dbtest.At(1, 1)}
-	l.exchange.answer(&quorum.Heartbeat{Echo: &quorum.Echo{}, Positions: all}, own, &response{}, time.Now())
+	l.exchange.answer(&quorum.Heartbeat{Positions: all}, own, &response{}, time.Now())
 	if got := l.MissingFrom(stale); len(got) != 1 || got[0] != "new" {
 		t.Errorf("missing: %v", got)
 	}
-	l.exchange.answer(&quorum.Heartbeat{Echo: &quorum.Echo{}}, own, &response{Equal: true}, time.Now())
+	l.exchange.answer(&quorum.Heartbeat{}, own, &response{Equal: true}, time.Now())
 	if got := l.MissingFrom(stale); got != nil {
 		t.Errorf("missing after its deletion: %v", got)
 	}

@@ -13,7 +13,7 @@ import (
 // MethodOverview is the RPC that returns a node's [api.NodeOverview].
 const MethodOverview = "node.overview"
 
-// OverviewRequest is the request of [MethodOverview]. Older versions ignore it.
+// OverviewRequest is the request of [MethodOverview].
 type OverviewRequest struct {
 	Problems bool `json:"problems,omitempty"` // include the node's problems
 	Brief    bool `json:"brief,omitempty"`    // omit its databases and its lag

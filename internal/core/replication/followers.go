@@ -41,7 +41,7 @@ type followerState struct {
 	// behind is set if the follower cannot tell the primary's log positions from their hash and their changes. The
 	// next heartbeat then lists them all.
 	behind    bool
-	stamp     uint64 // the response's stamp; 0 if the follower runs an earlier version
+	stamp     uint64 // the response's stamp; 0 if the follower had no session with this primary
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
 	// Heartbeats tell a follower the highest TXID of each database that is durable on a quorum. The synced map
@@ -96,7 +96,7 @@ func (t *followerTracker) describe(beat *quorum.Heartbeat, id string, own map[st
 	sampled, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	beat.Echo = &quorum.Echo{Age: now.Sub(sampled)}
+	beat.Echo = quorum.Echo{Age: now.Sub(sampled)}
 	f := t.nodes[id]
 	if f != nil && f.stamp != 0 {
 		beat.Echo.Stamp, beat.Echo.Held = f.stamp, now.Sub(f.at)

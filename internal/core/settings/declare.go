@@ -15,7 +15,7 @@ import (
 // removal. It ends when its node restarts without the flags, or when a member's declaration supersedes that of a
 // removed node.
 //
-// The declarations are not in the Raft log, so older versions can ignore them. They hold no secret: an archive URL
+// The declarations are not in the Raft log. They hold no secret: an archive URL
 // cannot contain credentials, and recipients are public keys.
 
 // Declaration is the archive settings of one node. One without URLs and recipients is withdrawn.

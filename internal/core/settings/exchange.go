@@ -71,7 +71,7 @@ type response struct {
 	releases
 	Declarations Declarations `json:"declarations,omitempty"`
 	Yielding     []string     `json:"yielding,omitempty"` // see [yielding]
-	// PredateReplicaPaths is always empty. Version aea6dfb5 calls a primary too old if it omits the list.
+	// PredateReplicaPaths is always empty. A node of feature level 5 calls a primary too old if it omits the list.
 	PredateReplicaPaths []string `json:"predateReplicaPaths,omitzero"`
 }
 

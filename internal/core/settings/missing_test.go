@@ -10,7 +10,7 @@ import (
 )
 
 // hosts returns a member a, b, c... for each character: + has the flags, - lacks them, ? has not reported, n runs with
-// --no-promote, r has the flags but cannot become primary, and o has them but runs an older version.
+// --no-promote, and r has the flags but cannot become primary.
 func hosts(pattern string, flags config.Config) (all []Member) {
 	for i, kind := range pattern {
 		c := flags
@@ -20,18 +20,15 @@ func hosts(pattern string, flags config.Config) (all []Member) {
 		c.NoPromote = kind == 'n' || kind == 'r'
 		name := string(rune('a' + i))
 		m := Member{ID: name, Name: name, Promotable: !c.NoPromote, Report: new(Of(c))}
-		switch kind {
-		case '?':
+		if kind == '?' {
 			m.Report = nil
-		case 'o':
-			delete(m.Report.Digests, "on-promote")
 		}
 		all = append(all, m)
 	}
 	return all
 }
 
-// describe lists each host with the second since which it lacks a flag. "!" marks a takeover, and "?" an unknown flag.
+// describe lists each host with the second since which it lacks a flag. "!" marks a takeover.
 func describe(g gaps) string {
 	var all []string
 	for _, m := range g.missing {

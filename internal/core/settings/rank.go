@@ -132,7 +132,7 @@ func withLesserHosts(successors []Member, selected func(Member) bool) (ids []str
 }
 
 // yieldingMembers returns the primary's latest result of [yielding]. Every node retains it, because an election needs it
-// when there is no primary. An older primary sends none, so no member yields.
+// when there is no primary.
 func (e *Exchange) yieldingMembers() []string {
 	primary, archives := e.roles.Session() != nil, e.ClusterArchives()
 	e.mu.Lock()

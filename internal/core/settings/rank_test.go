@@ -74,19 +74,16 @@ func TestFailedWriteTestNeverRanksAHostBehindOneThatServesLess(t *testing.T) {
 func TestOnlyAHostWithAllDestinationsDisprovesAnOutage(t *testing.T) {
 	const cloud, office, other = "s3://b/app", "s3://b/app?endpoint=http://office", "s3://c/app"
 	with := func(urls ...string) *Report { return new(Of(config.Config{Archive: urls[0], ArchiveAlso: urls[1:]})) }
-	older := func(r *Report) *Report { r.Destinations = nil; return r }
 	failed := with(cloud, office)
 	failed.CannotArchive, failed.MaybeOutage = true, true
 	for name, c := range map[string]struct {
 		third *Report
 		want  string
 	}{
-		"the same":                {with(cloud, office), "b"},
-		"more, in another order":  {with(other, office, cloud), "b"},
-		"fewer":                   {with(cloud), ""},
-		"as many, but others":     {with(cloud, other), ""},
-		"older version, the same": {older(with(cloud, office)), "b"},
-		"older version, fewer":    {older(with(cloud)), ""},
+		"the same":               {with(cloud, office), "b"},
+		"more, in another order": {with(other, office, cloud), "b"},
+		"fewer":                  {with(cloud), ""},
+		"as many, but others":    {with(cloud, other), ""},
 	} {
 		var members []Member
 		for i, r := range []*Report{with(cloud, office), failed, c.third} {

@@ -3,5 +3,5 @@ package units
 import "github.com/lsnode/lsnode/archive/policy"
 
 // Forever is the period that stands for no limit: a century. Unlike a special value, it compares as the longest period,
-// older versions understand it, and adding it to a time does not overflow.
+// and adding it to a time does not overflow.
 const Forever = policy.Forever

@@ -25,7 +25,7 @@ func (a *Supervisor) Announce(ctx context.Context) error {
 }
 
 // announcement returns "APPLICATION/WORKER", in which each part is a state, or empty if the node has no such
-// process. The text is never empty, which distinguishes it from the silence of an older version.
+// process. The text is never empty, which distinguishes it from no announcement.
 func (a *Supervisor) announcement() string {
 	stateOf := func(s *api.Application) string {
 		if s == nil {

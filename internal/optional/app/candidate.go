@@ -33,7 +33,7 @@ func FailsRepeatedly(status api.Application) bool {
 }
 
 // Candidate describes a host's application to a primary that is choosing its successor. The status is zero for a host
-// without --exec. Older versions send only the status.
+// without --exec.
 type Candidate struct {
 	api.Application
 	// Standby is true if the application runs only while the host is primary.
@@ -77,7 +77,7 @@ func (c Candidate) fails() bool {
 func (c Candidate) checkWorker() error {
 	switch {
 	case !c.HasWorker:
-		return errors.New("it has no --exec-primary, or an older version")
+		return errors.New("it has no --exec-primary")
 	case c.fails():
 		return errors.New("it lacks the release too, or its application or its promote hook fails")
 	}

@@ -119,7 +119,7 @@ func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasAp
 	var r reply
 	switch err := d.app.Cluster.Call(ctx, node, method, req, &r); {
 	case rpc.Code(err) == rpc.CodeUnknownMethod:
-		return false, rollout.ErrUnsupported
+		return false, rollout.ErrStarting
 	case err != nil:
 		return false, err
 	case r.Refusal != "":
@@ -156,6 +156,6 @@ func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart
 
 // Waiting implements [rollout.Cluster].
 func (d *Deployer) Waiting(ctx context.Context, node string) (why string) {
-	_ = d.app.Cluster.Call(ctx, node, methodWaiting, struct{}{}, &why) // older versions lack the method
+	_ = d.app.Cluster.Call(ctx, node, methodWaiting, struct{}{}, &why) // a failure leaves the reason unknown
 	return why
 }

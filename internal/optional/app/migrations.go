@@ -52,7 +52,7 @@ func (a *Supervisor) QueryPrimary(ctx context.Context) (p once.Primary, err erro
 		return p, err
 	}
 	p.Deploying = c.State == api.ApplicationRestarting
-	_ = a.Cluster.Call(ctx, primary, methodFailed, struct{}{}, &p.Failed) // older versions lack the method
+	_ = a.Cluster.Call(ctx, primary, methodFailed, struct{}{}, &p.Failed) // a failure leaves the list empty
 	return p, nil
 }
 

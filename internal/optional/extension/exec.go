@@ -107,8 +107,7 @@ func receive(conn net.Conn, in io.Reader, w io.Writer, length int) error {
 // text that is not valid UTF-8, which the JSON protocol would alter.
 //
 // The SQLite extension always sends foreign_keys as the first pragma, and the statement runs only if that
-// pragma succeeds. Later pragmas may fail, because older primaries do not support them and writes must keep
-// working during a rolling upgrade.
+// pragma succeeds. Later pragmas may fail, because writes must keep working if the primary lacks one.
 func batchOf(pragmas []string, sql string, args []any) (*hrana.Batch, error) {
 	if !utf8.ValidString(sql) {
 		return nil, errors.New("lsnode_exec: the statement is not valid UTF-8; convert it, or pass the bytes as a blob argument")

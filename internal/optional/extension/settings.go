@@ -8,8 +8,6 @@ import (
 // settingsPrefix starts the SQL comment in which lsnode.so sends the calling connection's settings, as in
 //
 //	/*lsnode:PRAGMA foreign_keys=OFF;PRAGMA recursive_triggers=ON;*/INSERT …
-//
-// A comment keeps the request valid for nodes of earlier versions, which ignore it.
 const settingsPrefix = "/*lsnode:"
 
 // archiveSetting means that the caller's durability level is "archive". It is meant for the node, not for SQLite.

@@ -27,8 +27,7 @@ const (
 	headerPassthrough = "Lsnode-Passthrough"
 	// headerHook marks a forwarded write whose sender can hold it for the promote hook, and a refusal for that reason.
 	headerHook = "Lsnode-Await-Hook"
-	// headerOpening accompanies a refusal by a primary that is making progress with its databases. So does
-	// headerRestarting, for which older nodes extend their hold too.
+	// headerOpening accompanies a refusal by a primary that is making progress with its databases.
 	headerOpening = "Lsnode-Opening"
 	// headerRestarting accompanies a refusal if the application is expected to serve soon.
 	headerRestarting = "Lsnode-Restarting"

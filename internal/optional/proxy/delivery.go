@@ -103,7 +103,8 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	h.start(t.began)
 	for interval := time.Duration(0); ; {
 		view, deliveries := t.p.cfg.Cluster.View(), t.deliveries
-		t.awaitsHook = t.class.mayWrite() && h.lasts()
+		senderHolds := !t.fromPeer || r.Header[headerHook] != nil
+		t.awaitsHook = t.class.mayWrite() && h.lasts() && senderHolds
 		outcome, err := t.try(h.sendBy(), r, view)
 		if err == nil && interval > 0 {
 			t.p.delivered.Notify()

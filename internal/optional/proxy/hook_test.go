@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -57,5 +59,16 @@ func TestHookLeavesTimeToSendTheWrite(t *testing.T) {
 	now := time.Now()
 	if h := (hold{since: now.Add(-time.Minute), until: now, forHook: true}); !h.sendBy().After(now) {
 		t.Error("the deadline for sending has expired with the hold")
+	}
+}
+
+// A sender whose hold has ended omits the header. It would fail a write that the primary refuses.
+func TestForwardedWriteWithoutTheHeaderIgnoresTheHook(t *testing.T) {
+	primary := newFakeCluster(t, Rules{}, counter).node("n1")
+	primary.startHook()
+	r, response := httptest.NewRequest("POST", "/", nil), httptest.NewRecorder()
+	r.Header.Set(headerNumber, "0")
+	if primary.peers.ServeHTTP(response, r); response.Code != http.StatusOK {
+		t.Errorf("got status %d, %v", response.Code, response.Header())
 	}
 }

@@ -53,7 +53,7 @@ func (a *attempt) startStream(resp *http.Response) {
 	cluster, mayWrite, epoch := t.p.cfg.Cluster, t.class.mayWrite(), t.writable
 	switch {
 	case node != applicationHost:
-		// The primary closes the stream itself, unless it is dead or runs an older version.
+		// The primary closes the stream itself, unless it is dead.
 		go a.cancelWhen(resp.Request.Context(), func(v View) bool {
 			return v.hasReplaced(node) && (mayWrite || !cluster.Alive(node))
 		})

@@ -48,8 +48,7 @@ type survival string
 const (
 	survivedAll  survival = "true"
 	survivedNone survival = "none"
-	// survivedUnknown means that the failover may have kept all, some or none of the commits. Earlier versions
-	// check only the last position, and always send this value if it was lost.
+	// survivedUnknown means that the failover may have kept all, some or none of the commits.
 	survivedUnknown survival = "false"
 )
 

@@ -28,8 +28,7 @@ import (
 //	POST /run     runs a list of SQL requests, at most once per request number
 //	POST /again   returns the outcome of a request after a broken connection;
 //	              a request that has not arrived yet is barred from running
-//	POST /cancel  interrupts a request and returns its outcome like /again;
-//	              earlier versions skip the interruption
+//	POST /cancel  interrupts a request and returns its outcome like /again
 //	GET  /keeps   reports whether a request's commits are part of this primary's history
 //
 // The primary sends the commit's position and the response body before it waits for a quorum. The forwarding
@@ -38,7 +37,7 @@ import (
 //
 // A body longer than [worker.MaxChunk] is not buffered by the forwarding node. The client could then see a
 // successful result before the trailer reports a failure. For such a body, the primary therefore waits for the
-// quorum first and sets the Lsnode-Confirmed header. Earlier versions neither send nor read that header.
+// quorum first and sets the Lsnode-Confirmed header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
@@ -104,7 +103,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := r.URL.Query()
 	if r.URL.Path == "/keeps" {
 		at, _ := walstream.ParseBookmark(v.Get("at"))
-		after, _ := walstream.ParseTXID(v.Get("after")) // Earlier versions send none, and zero precedes every commit.
+		after, _ := walstream.ParseTXID(v.Get("after")) // zero precedes every commit
 		kept, err := s.survived(r.Context(), v.Get("db"), after, at)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusMisdirectedRequest)
@@ -480,7 +479,7 @@ func readOutcome(resp *http.Response) (out *outcome, err error) {
 	}
 	committed, confirmed := resp.Header.Get(headerCommitted) != "", resp.Header.Get(headerConfirmed) != ""
 	if committed {
-		out.after, _ = walstream.ParseTXID(resp.Header.Get(headerCommitted)) // zero for an earlier version's "true"
+		out.after, _ = walstream.ParseTXID(resp.Header.Get(headerCommitted)) // zero precedes every commit
 	}
 	if confirmed || !committed && out.length > worker.MaxChunk {
 		if out.rows = resp.Body; confirmed {

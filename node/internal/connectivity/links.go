@@ -13,7 +13,7 @@
 // reports name the broken link to all members, which forget it when the reports cease.
 //
 // A broken link is known everywhere after about 10 s, at most 20 s, and is forgotten within 15 s of its repair. It takes
-// longer to notice a firewall that blocks only new connections. Older versions neither report nor ping.
+// longer to notice a firewall that blocks only new connections.
 package connectivity
 
 import (

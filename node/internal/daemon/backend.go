@@ -67,6 +67,7 @@ func (n *Node) Status(context.Context) api.Status {
 	report.NATS = n.stream.Status()
 	return status.Assess(report, status.Facts{
 		Now: now, ArchiveVotes: n.cluster.ArchiveVoter() != "", NoPrimary: n.roles.WithoutPrimary(), Unheard: n.roles.Unheard(),
+		TooOld:        n.cluster.TooOld(),
 		ElectionError: n.cluster.ElectionError(), Stalled: n.stalledDatabases(), Unjudged: unjudged,
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -294,21 +293,6 @@ func TestRollbackToMalformedStateIsFound(t *testing.T) {
 		malformed := s.commit(t, dbtest.ShareRootPage("a"))
 		rollBack(intact, api.StructureOK)
 		rollBack(malformed, api.StructureMalformed)
-	})
-}
-
-func TestFindingFailsTheVerificationOfAnEarlierPrimary(t *testing.T) {
-	virtualtest.Run(t, func(t *testing.T) {
-		s := newStructureServer(t, dbtest.ShareRootPage("a"), -1)
-		wantDeep(t, s.client(), false, api.StructureMalformed)
-		request := fmt.Appendf(nil, `{"database": "app", "position": %q, "deep": true, "run": "earlier"}`, s.position().String())
-		response, err := s.node.Load().verifier.HandleVerify(t.Context(), "", request)
-		testenv.Must(t, err)
-		// Such a primary ignores the error if the position is right.
-		encoded, err := json.Marshal(response)
-		if got := string(encoded); err != nil || !strings.Contains(got, "is malformed") || !strings.Contains(got, `"position":""`) {
-			t.Errorf("the response is %s (%v), want the finding and no position", got, err)
-		}
 	})
 }
 

@@ -79,7 +79,7 @@ func (n *Node) settledRole(ctx context.Context, id string) (api.Role, error) {
 		_, err := n.handleWritable(brief, id, member.Empty{})
 		return n.roles.Reported(), err
 	}
-	_ = n.cluster.Call(brief, id, methodWritable, member.Empty{}, nil) // only avoids polling; older versions lack the method
+	_ = n.cluster.Call(brief, id, methodWritable, member.Empty{}, nil) // only avoids polling
 	ctx, cancel = context.WithTimeout(ctx, n.cluster.Patience())
 	defer cancel()
 	return replication.RoleOf(ctx, n.cluster, id)

@@ -47,7 +47,7 @@ func TestWritersContinueWhileAQuorumStays(t *testing.T) {
 			n.voters.Store(&[]string{"n1", "n2", "witness"})
 			want("a voter beside a stopping primary", true)
 			n.onCall = func(string) error { return &rpc.Error{Code: rpc.CodeUnknownMethod} }
-			want("an older version", true)
+			want("a voter that is still starting", false)
 			n.onCall = func(string) error { return errDown }
 			want("a silent voter", false)
 			n.h.ArchiveVotes = func() bool { return true }

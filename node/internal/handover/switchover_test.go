@@ -85,10 +85,6 @@ func TestHandoverDeliversEveryCommit(t *testing.T) {
 			}
 			testenv.Must(t, n.h.Handover(t.Context(), "n2"))
 		},
-		"the successor has an older version": func(t *testing.T, n *testNode) {
-			n.onCall = func(string) error { return &rpc.Error{Code: rpc.CodeUnknownMethod} }
-			testenv.Must(t, n.h.Handover(t.Context(), "n2"))
-		},
 	})
 }
 
@@ -102,6 +98,12 @@ func TestFailedHandoverIsUndone(t *testing.T) {
 		"the successor is down": func(t *testing.T, n *testNode) {
 			n.onSync = func() error { n.wantWrite("app", accepted); return errDown }
 			wantError(t, n.h.Handover(t.Context(), "n2"), errDown.Error())
+			n.wantServing()
+		},
+		"the successor is still starting": func(t *testing.T, n *testNode) {
+			starting := &rpc.Error{Code: rpc.CodeUnknownMethod}
+			n.onCall = func(string) error { return starting }
+			wantError(t, n.h.Handover(t.Context(), "n2"), starting.Error())
 			n.wantServing()
 		},
 		"the successor lacks a late database": func(t *testing.T, n *testNode) {

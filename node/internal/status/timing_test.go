@@ -22,8 +22,6 @@ func TestTiming(t *testing.T) {
 		want    api.Timing
 	}{
 		"never changed": {auto.At(lease.LevelMedium), nil, api.Timing{Level: "medium", LeaseMS: 2000}},
-		"older member": {auto, nil,
-			api.Timing{Level: "lan", LeaseMS: 600, Reason: "a member runs an older lsnode without timing levels"}},
 		"raised": {auto.At(lease.LevelMedium), raised,
 			api.Timing{Level: "medium", LeaseMS: 2000, Since: at, Reason: "n1 stalled"}},
 		"fixed by another node": {auto.At(lease.LevelWAN), pinned,

@@ -25,7 +25,6 @@ func TestClusterHealthWaitsOnlyForRestarts(t *testing.T) {
 		"this node is dead":       {err: syscall.ECONNREFUSED, lasts: time.Hour, took: restartGrace, want: 1},
 		"damage":                  {problems: []api.Finding{down, damage}, lasts: time.Second, want: 2},
 		"wrong token":             {err: &api.Error{Code: 401}, lasts: time.Second, want: 1},
-		"older version":           {lasts: time.Second, want: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()

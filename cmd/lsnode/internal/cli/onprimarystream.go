@@ -5,7 +5,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net"
@@ -57,9 +56,6 @@ func (r *onPrimaryRun) connect() (*stepStream, error) {
 			case <-ctx.Done():
 			}
 		})
-		if response, ok := errors.AsType[*api.Error](s.err); ok && response.Code == http.StatusNotFound {
-			s.err = fmt.Errorf("the node at %s runs an older lsnode version without this command; upgrade it first", client.Address)
-		}
 	}()
 	return s, nil
 }

@@ -100,7 +100,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 // onlyWaits reports whether the command must leave the service as it is. Even a setup without settings can restart the node.
 func (c *setupCmd) onlyWaits(passed []string, joined bool) bool {
 	notSettings := traits.With(traits.Mode)
-	if joined { // deploy/hosts.sh names these in its last wait, so that older versions remove them
+	if joined { // a repeated first setup still has these flags
 		notSettings = append(notSettings, traits.With(traits.OneStart)...)
 	}
 	configures := !c.NodeOnly && hasOtherThan(passed, notSettings...)

@@ -36,7 +36,6 @@ func serveStatuses(t *testing.T, all ...api.Status) string {
 	return dir
 }
 
-// Either the code or the wording must suffice, because released versions send and read only the wording.
 func TestFinalRefusalsEndTheWait(t *testing.T) {
 	s := host{cli: CLI{Printable: strings.TrimSpace}}
 	for cause, want := range map[error]bool{
@@ -53,12 +52,9 @@ func TestFinalRefusalsEndTheWait(t *testing.T) {
 		progress := dbfile.NewProgress()
 		progress.SetState(api.StateRefused, fmt.Errorf("replicate: %w", cause))
 		sent := progress.Status("app", "", time.Now())
-		for _, db := range []api.Database{{Error: sent.Error}, {ErrorCode: sent.ErrorCode}} {
-			db.Name, db.State = sent.Name, sent.State
-			cfg := node.Config{DataDir: serveStatuses(t, api.Status{Databases: []api.Database{db}}), Databases: []node.Database{{Name: "app"}}}
-			if got := s.finalRefusal(t.Context(), cfg) != nil; got != want {
-				t.Errorf("%v, sent with the code %q: final = %t, want %t", cause, db.ErrorCode, got, want)
-			}
+		cfg := node.Config{DataDir: serveStatuses(t, api.Status{Databases: []api.Database{sent}}), Databases: []node.Database{{Name: "app"}}}
+		if got := s.finalRefusal(t.Context(), cfg) != nil; got != want {
+			t.Errorf("%v, sent with the code %q: final = %t, want %t", cause, sent.ErrorCode, got, want)
 		}
 	}
 }

@@ -16,7 +16,7 @@
 // [Service.ExportTo] writes a site file, from which Configure adds a host to the cluster or recovers the cluster. The file
 // may be outdated, so a join takes the archive and missing paths from the running cluster, and a recovery must be
 // requested explicitly, with a path for every database.
-// [Service.Export] prints the smaller, unversioned format that deploy/hosts.sh exchanges with every released version.
+// [Service.Export] prints the smaller, unversioned format that deploy/hosts.sh passes between hosts.
 //
 // Package traits declares which settings are key files, belong to one host, and so on. This package does not know the
 // syntax of settings. [CLI] lists what it needs from the command line.

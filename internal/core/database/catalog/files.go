@@ -95,8 +95,7 @@ func (s *Set) NameFiles(ctx context.Context) error {
 				continue
 			}
 			// Remember this request to add the file name to the cluster state, and repeat it only after the
-			// primary changes. A primary that runs an older lsnode version never adds the name, so retries
-			// could go on forever.
+			// primary changes.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,

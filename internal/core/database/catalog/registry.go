@@ -79,12 +79,12 @@ type Registry struct {
 type registryFile struct {
 	Version int               `json:"version"`
 	Paths   map[string]string `json:"paths"`
-	// Adopted lists the databases whose entry in Paths the application or the operator chose. Older versions ignore it.
+	// Adopted lists the databases whose entry in Paths the application or the operator chose.
 	Adopted []string `json:"adopted,omitempty"`
-	// Registered holds the databases registered at run time. Older versions ignore this field.
+	// Registered holds the databases registered at run time.
 	Registered map[string]string `json:"registered,omitempty"`
 	// Names of the databases that this node has stopped replicating. lsnode leaves their files unchanged, even
-	// at startup before it knows the cluster state. Older versions ignore this field.
+	// at startup before it knows the cluster state.
 	Unregistered []string `json:"unregistered,omitempty"`
 	// Purged lists the deleted databases that this node has removed.
 	Purged map[string]Purged `json:"purged,omitempty"`

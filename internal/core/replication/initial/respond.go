@@ -10,8 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Names of the node-to-node RPCs that choose a new database's initial file. Earlier lsnode versions do not
-// serve them.
+// Names of the node-to-node RPCs that choose a new database's initial file.
 const (
 	methodReport  = "node.initial.report"
 	methodOutcome = "node.initial.outcome"
@@ -56,7 +55,7 @@ type outcome struct {
 	Blocking bool   `json:"blocking,omitempty"`
 }
 
-// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle], because version aea6dfb5
+// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle], because a node of feature level 5
 // otherwise takes a missing method for an empty response.
 func (f *Files) Handle() {
 	server := f.Cluster.Server

@@ -15,6 +15,4 @@
 // cluster obtains that promise, and the Responder honors it by rejecting the old primary's requests. The
 // Responder first waits for the requested positions and flushes its log, and only then checks for a promise. An
 // earlier check could miss a promise made during the wait.
-//
-// Earlier lsnode releases use four separate RPCs instead of Request; released.go translates in both directions.
 package quorum

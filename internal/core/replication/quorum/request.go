@@ -50,9 +50,8 @@ type Heartbeat struct {
 	// whole pages.
 	Deltas bool `json:"deltas,omitempty"`
 	// Clock is the current time in Unix milliseconds, from the clock with which the primary timestamps commits.
-	// Earlier versions send 0.
 	Clock int64 `json:"clock,omitempty"`
-	Echo  *Echo `json:"echo,omitempty"` // nil if the primary runs an earlier version
+	Echo  Echo  `json:"echo"`
 }
 
 // Echo ties a heartbeat to the follower's last response that the primary received.
@@ -97,14 +96,11 @@ type Inventory struct {
 	// yet. Only a primary can start replicating a file. If the current primary has no such file, it may hand
 	// its role to this node.
 	Files []string `json:"files,omitempty"`
-	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
-	// it.
+	// Lacks lists the databases for which the node has log entries but no usable replica.
 	Lacks []string `json:"lacks,omitempty"`
 	// This field protects local changes from being lost when a database's replication resumes from another
 	// node's file. It lists the databases that are no longer replicated but have a writable file on this node.
 	// Applications may have changed those files.
-	//
-	// Earlier versions omit the field.
 	Used []string `json:"used,omitempty"`
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MethodStructure is the RPC that asks a node about its structure checks of a database. Earlier versions lack it.
+// MethodStructure is the RPC that asks a node about its structure checks of a database.
 const MethodStructure = "node.structure"
 
 // repeatPoll is how often a node looks for findings and rollbacks that are due for a check.

@@ -110,7 +110,7 @@ type verifyResponse struct {
 	Error    string            `json:"error,omitempty"`
 	// Untaken is set if the node is a read replica that does not replicate this database.
 	Untaken bool `json:"untaken,omitempty"`
-	// Structure is the result of the requested structure check. Earlier versions omit it.
+	// Structure is the result of the requested structure check.
 	Structure *api.Structure `json:"structure,omitempty"`
 }
 
@@ -256,7 +256,7 @@ func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyReques
 	return found, true
 }
 
-// malformedError describes a finding for the primaries and commands of earlier versions, which ignore the field Structure.
+// malformedError describes a finding as the error of a node's verification.
 func malformedError(s *api.Structure) error {
 	return fmt.Errorf("the database is malformed (%s); run lsnode health --cluster for advice", s.Detail)
 }

@@ -39,7 +39,7 @@ func TestEphemeralHostsComeLastAndMayBeAbsent(t *testing.T) {
 		"healthy":        {&fakeCluster{}, false, "", "bca", ""},
 		"down":           {&fakeCluster{down: "a"}, false, "", "bc", ""},
 		"the only one":   {&fakeCluster{down: "a", bare: "bc"}, false, "", "", ""},
-		"starting":       {&fakeCluster{old: "a"}, false, "", "bc", ""},
+		"starting":       {&fakeCluster{starting: "a"}, false, "", "bc", ""},
 		"killed":         {&fakeCluster{}, true, "", "bc", ""},
 		"stopping":       {&fakeCluster{results: map[string]Result{"a": {Error: "x", Stopping: true}}}, false, "", "bca", ""},
 		"broken release": {&fakeCluster{results: map[string]Result{"a": {Error: "status 1"}}}, false, "", "bca", "a: status 1"},

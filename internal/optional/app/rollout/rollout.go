@@ -46,8 +46,8 @@ const (
 	electionInterval = 100 * time.Millisecond
 )
 
-// ErrUnsupported is returned by a [Cluster] for a node whose version cannot restart the application.
-var ErrUnsupported = errors.New("it runs an older version of lsnode, or is still starting; upgrade lsnode there first")
+// ErrStarting is returned by a [Cluster] for a node that serves no restart requests yet.
+var ErrStarting = errors.New("lsnode is still starting there; retry")
 
 // Host is a member of the cluster.
 type Host struct {
@@ -66,7 +66,7 @@ type Restart struct {
 	// changed, unless OneHost is set.
 	Epoch   uint64        `json:"epoch"`
 	Timeout time.Duration `json:"timeout"`
-	// OneHost means that the user has named this host. Older versions ignore it.
+	// OneHost means that the user has named this host.
 	OneHost bool `json:"oneHost,omitempty"`
 	// PrimaryCalls holds the primary's [Result].Calls, if this rollout has restarted the primary's application.
 	PrimaryCalls []once.Call `json:"primaryCalls,omitempty"`

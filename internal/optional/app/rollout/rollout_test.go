@@ -18,10 +18,10 @@ type fakeCluster struct {
 	// These fields single out hosts by name:
 	//   - down: a dead host
 	//   - bare: the hosts without an application, one letter each
-	//   - old: a host with an older lsnode version
-	down, bare, old string
-	results         map[string]Result // by host
-	during          func(node string) // called during each restart
+	//   - starting: a host whose lsnode is still starting
+	down, bare, starting string
+	results              map[string]Result // by host
+	during               func(node string) // called during each restart
 
 	mu        sync.Mutex
 	epoch     uint64    // guarded by mu
@@ -53,8 +53,8 @@ func (c *fakeCluster) Lock(_ context.Context, _ string, req LockRequest) error {
 }
 
 func (c *fakeCluster) Check(_ context.Context, node string) (bool, error) {
-	if node == c.old {
-		return false, ErrUnsupported
+	if node == c.starting {
+		return false, ErrStarting
 	}
 	return !strings.Contains(c.bare, node), nil
 }
@@ -90,11 +90,11 @@ func TestOrderAndOutcome(t *testing.T) {
 		node, restarted, text string
 	}{
 		"primary first":         {&fakeCluster{}, "", "bac", ""},
-		"one node":              {&fakeCluster{old: "a"}, "c", "c", ""},
+		"one node":              {&fakeCluster{starting: "a"}, "c", "c", ""},
 		"unknown node":          {&fakeCluster{}, "x", "", `no node is named "x"`},
 		"failing migration":     {&fakeCluster{results: map[string]Result{"b": failed}}, "", "b", "b: status 1; not restarted: a, c"},
 		"failing follower":      {&fakeCluster{results: map[string]Result{"a": failed}}, "", "ba", "not restarted: c"},
-		"older version":         {&fakeCluster{old: "c"}, "", "", "c: it runs an older version"},
+		"starting host":         {&fakeCluster{starting: "c"}, "", "", "c: lsnode is still starting"},
 		"no application":        {&fakeCluster{bare: "a"}, "", "bc", ""},
 		"named, no application": {&fakeCluster{bare: "a"}, "a", "", "a runs no application"},
 		"none at all":           {&fakeCluster{bare: "abc"}, "", "", "no node runs an application"},

@@ -158,8 +158,7 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
 	// Route the client's next request back to this node if the client's state (st) is stored here. Do the same
-	// if the client has changed rows, because a node of an earlier version ignores the position in the baton, and
-	// might not have those changes yet.
+	// if the client has changed rows, because another node might have to wait for those changes.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
