@@ -131,7 +131,7 @@ func TestOnlySubscriptionsDisableBuffering(t *testing.T) {
 }
 
 func TestTruncatedResponseKeepsItsHeader(t *testing.T) {
-	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{NoSync: true}, func(*fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, _ *http.Request) {
 			rw.Header().Set("Content-Length", "10")
 			fmt.Fprint(rw, "half")

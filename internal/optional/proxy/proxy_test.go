@@ -279,7 +279,7 @@ func TestFailureIsPassedOn(t *testing.T) {
 // If the proxy cannot determine the position of a client's write, it sends that client's reads to the primary.
 // Followers take over again once a later response supplies a position.
 func TestUnknownBookmark(t *testing.T) {
-	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond, NoSync: true}, counter)
 	w.failing = errors.New("the disk is full")
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
