@@ -134,7 +134,7 @@ func TestTokenFile(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("mode is %v, %v", info.Mode(), err)
 	}
-	if err := os.WriteFile(path, []byte("\uFEFF# production\r\n"+token.Reveal()+"\t# since May"), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte("\uFEFF# production\r"+token.Reveal()+"\t# since May\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if edited, err := secure.LoadToken(path); err != nil || !edited.Equal(token) {

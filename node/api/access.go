@@ -179,11 +179,14 @@ func ReadTokens(path string) (tokens []string, err error) {
 // tokenComment matches a comment in a line of a token file. A # inside a token does not start one.
 var tokenComment = regexp.MustCompile(`(^|\s)#.*`)
 
+// lineEndings converts CRLF and CR to LF.
+var lineEndings = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
 // tokenLines yields the line number and content of each line of a token file. It strips comments and surrounding
 // white space, and skips lines that are then empty.
 func tokenLines(body string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
-		for i, line := range strings.Split(body, "\n") {
+		for i, line := range strings.Split(lineEndings.Replace(body), "\n") {
 			line = strings.TrimPrefix(line, "\uFEFF") // from joining files that each have a byte order mark
 			if line = strings.TrimSpace(tokenComment.ReplaceAllString(line, "")); line != "" && !yield(i+1, line) {
 				return

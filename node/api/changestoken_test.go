@@ -62,7 +62,7 @@ func TestChangesToken(t *testing.T) {
 func TestTokenFileSyntax(t *testing.T) {
 	const token = "a-token-with-a-#-inside"
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(token+"\r\n", ""), "\x00") + "\x00"
-	for _, text := range []string{token, utf16, "\uFEFF" + token + "\r\n", "\uFEFF# for Ann\n\t" + token + "\t# since May\n"} {
+	for _, text := range []string{token, utf16, "# for Ann\r" + token + "\r", "\uFEFF" + token + "\r\n", "\uFEFF# for Ann\n\t" + token + "\t# since May\n"} {
 		path := tokenFile(t, text)
 		if all, err := ReadTokens(path); err != nil || len(all) != 1 || all[0] != token {
 			t.Errorf("ReadTokens(%q) = %q, %v", text, all, err)
