@@ -41,7 +41,7 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 		b.changes.Add(1)
 		return onprimary.Role{}
 	})
-	return New(Config{Backend: b, Accept: accept, OnPrimary: commands, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
+	return New(Config{Backend: b, Accept: accept, OnPrimary: commands.Serve, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
 }
 
 // countingBackfiller is a stub for the row change API. Its Backfill method only increments the fake backend's

@@ -198,16 +198,19 @@ func (o flushWriter) send(part []byte) error {
 	return errors.Join(err, o.control.Flush())
 }
 
+// Event is an entry of a node's event log.
+type Event = events.Event
+
 // Events passes the node's events to the callback. The since argument is the ID of the event after which to
 // start. If it is negative, the stream starts with the next event.
 //
 // Events returns when the request fails, ctx is done, the callback returns an error, or the node closes the
 // stream. In the last case the error is io.EOF or the connection's error. If the stream ends because the token
 // was rotated and the client has the new token, Events resumes automatically.
-func (c *Client) Events(ctx context.Context, since int64, each func(events.Event) error) error {
+func (c *Client) Events(ctx context.Context, since int64, each func(Event) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error
-		err = c.streamEvents(ctx, since, func(e events.Event) error {
+		err = c.streamEvents(ctx, since, func(e Event) error {
 			if e.ID != 0 {
 				since = int64(e.ID)
 			}
@@ -219,7 +222,7 @@ func (c *Client) Events(ctx context.Context, since int64, each func(events.Event
 }
 
 // streamEvents reads events from one connection.
-func (c *Client) streamEvents(ctx context.Context, since int64, each func(events.Event) error) error {
+func (c *Client) streamEvents(ctx context.Context, since int64, each func(Event) error) error {
 	query := url.Values{}
 	if since >= 0 {
 		query.Set("since", strconv.FormatInt(since, 10))

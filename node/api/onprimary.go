@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 )
 
 // Command is a command that "lsnode on-primary" is running.
@@ -20,6 +18,36 @@ type Command struct {
 	Program string    `json:"program"`          // the program's name, without its directory and arguments
 	Worker  bool      `json:"worker,omitempty"` // it runs with --worker
 	Since   time.Time `json:"since"`
+}
+
+// CommandRequest describes the command of a client of "lsnode on-primary".
+type CommandRequest struct {
+	Program string // without arguments, which may hold secrets
+	Worker  bool
+}
+
+// CommandKind is the instruction in a [CommandStep].
+type CommandKind string
+
+// The instructions. Clients ignore others, so that later versions can add some.
+const (
+	CommandWait    CommandKind = "wait"    // do not start the command yet
+	CommandRefuse  CommandKind = "refuse"  // do not start the command; the stream ends
+	CommandRun     CommandKind = "run"     // start the command, or let it continue
+	CommandStop    CommandKind = "stop"    // stop the worker while it can still write
+	CommandDeposed CommandKind = "deposed" // the command can no longer write
+)
+
+// CommandStep is one line of the response to [Client.OnPrimary].
+type CommandStep struct {
+	Kind   CommandKind `json:"step"`
+	Reason string      `json:"reason,omitempty"` // with CommandWait and CommandRefuse
+	// NoOtherHost is set with CommandRefuse if no other host runs the command either, so that skipping it silently would lose a job.
+	NoOtherHost bool `json:"no_other_host,omitempty"`
+	// Silence is the time after which the client must assume that the node has failed, unless another step arrives.
+	Silence time.Duration `json:"silence_ns"`
+	// Grace is how long a worker's processes may take to exit after SIGTERM. It is set with CommandRun and CommandStop.
+	Grace time.Duration `json:"grace_ns,omitempty"`
 }
 
 // maxProgram is the length in bytes at which a program's name is truncated.
@@ -41,13 +69,13 @@ func (s *Server) onPrimary(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer release()
-	req := onprimary.Request{Program: strings.ToValidUTF8(program[:min(len(program), maxProgram)], "?"),
+	req := CommandRequest{Program: strings.ToValidUTF8(program[:min(len(program), maxProgram)], "?"),
 		Worker: r.URL.Query().Get("worker") == "true"}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out, started := newFlushWriter(w), false
 	// Every error means that the client is gone, or that it must repeat the request with a new token.
-	_ = s.cfg.OnPrimary.Serve(r.Context(), req, func(step onprimary.Step) error {
-		if step.Kind == onprimary.Run && !started { // a token rotation must not kill a worker
+	_ = s.cfg.OnPrimary(r.Context(), req, func(step CommandStep) error {
+		if step.Kind == CommandRun && !started { // a token rotation must not kill a worker
 			if started = exempt(r.Context()); !started {
 				return ErrRevoked
 			}
@@ -58,7 +86,7 @@ func (s *Server) onPrimary(w http.ResponseWriter, r *http.Request) {
 
 // OnPrimary is the request of "lsnode on-primary"; other programs run that command instead. It passes the node's steps to
 // the callback until ctx is done or the stream ends, and always returns an error.
-func (c *Client) OnPrimary(ctx context.Context, req onprimary.Request, each func(onprimary.Step)) error {
+func (c *Client) OnPrimary(ctx context.Context, req CommandRequest, each func(CommandStep)) error {
 	query := url.Values{"program": {req.Program}, "worker": {strconv.FormatBool(req.Worker)}}
 	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/on-primary", query: query})
 	if err != nil {
@@ -70,7 +98,7 @@ func (c *Client) OnPrimary(ctx context.Context, req onprimary.Request, each func
 		if err == io.EOF {
 			return fmt.Errorf("the node at %s has ended the request: %w", c.Address, err)
 		}
-		var step onprimary.Step
+		var step CommandStep
 		if err == nil {
 			err = json.Unmarshal(line, &step)
 		}

@@ -22,11 +22,11 @@ func TestOnlyRunningWorkerOutlivesItsToken(t *testing.T) {
 	for _, epoch := range []uint64{0, 1} {
 		n := newRotatingNode(t, 0)
 		commands := commandRegistry(func() onprimary.Role { return onprimary.Role{Epoch: epoch, Renewal: 5 * time.Millisecond} })
-		n.server.cfg.OnPrimary = commands // before the first request
+		n.server.cfg.OnPrimary = commands.Serve // before the first request
 		ctx, hangUp := context.WithCancel(n.ctx)
 		defer hangUp()
 		steps, c := 0, &Client{Address: n.address, Token: testToken}
-		err := c.OnPrimary(ctx, onprimary.Request{Program: "x" + strings.Repeat("é", 1000), Worker: true}, func(onprimary.Step) {
+		err := c.OnPrimary(ctx, CommandRequest{Program: "x" + strings.Repeat("é", 1000), Worker: true}, func(CommandStep) {
 			switch steps++; steps {
 			case 1:
 				n.rotate("lsn1-next")

@@ -20,7 +20,6 @@ import (
 	"github.com/lsnode/lsnode/internal/core/confirm"
 	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/internal/sys/budget"
 	"github.com/lsnode/lsnode/internal/sys/listener"
 	"github.com/lsnode/lsnode/internal/sys/rawio"
@@ -68,8 +67,8 @@ type Config struct {
 	Health health.Source
 	// Accept serves [Client.Accept]; default: 404.
 	Accept func(db string) (Accepted, error)
-	// OnPrimary is set by a node, and serves "lsnode on-primary". Other programs leave it unset.
-	OnPrimary *onprimary.Registry
+	// OnPrimary sends one client of "lsnode on-primary" its steps; default: 404.
+	OnPrimary func(ctx context.Context, req CommandRequest, send func(CommandStep) error) error
 }
 
 func (c Config) withDefaults() Config {

@@ -15,7 +15,6 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/internal/core/health"
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -83,11 +82,11 @@ func TestApplicationAndMigrationsWaitForTenantRestore(t *testing.T) {
 		if !h.node().databases.AwaitsRestore() || migrates() {
 			t.Error("the application or a migration may start during the restore")
 		}
-		if step := h.firstStep(t.Context()); step.Kind != onprimary.Refuse || !step.NoOtherHost {
+		if step := h.firstStep(t.Context()); step.Kind != api.CommandRefuse || !step.NoOtherHost {
 			t.Errorf("during the restore, a command gets %+v, want a refusal that also fails --skip", step)
 		}
 		l.await("the restored file", func() bool { return tenant.seen[h] == tenant.last() && migrates() })
-		if step := h.firstStep(t.Context()); step.Kind != onprimary.Run {
+		if step := h.firstStep(t.Context()); step.Kind != api.CommandRun {
 			t.Errorf("after the restore, a command gets %+v", step)
 		}
 		l.archive.Inject()
@@ -218,8 +217,8 @@ func TestSecondRehearsalInTheSamePlaceIsReported(t *testing.T) {
 }
 
 // firstStep returns the node's response to a command of "lsnode on-primary".
-func (h *lifeHost) firstStep(ctx context.Context) (first onprimary.Step) {
-	_ = h.node().app.Commands.Serve(ctx, onprimary.Request{Program: "task"}, func(step onprimary.Step) error {
+func (h *lifeHost) firstStep(ctx context.Context) (first api.CommandStep) {
+	_ = h.node().app.Commands.Serve(ctx, api.CommandRequest{Program: "task"}, func(step api.CommandStep) error {
 		first = step
 		return io.EOF // ends the request
 	})

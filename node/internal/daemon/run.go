@@ -395,7 +395,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	n.deployer.Handle()
 	n.tasks = once.OpenLocal(n.cfg.DataDir, n.cluster.ID(), n.log)
 	server := api.New(api.Config{Backend: httpBackend{n}, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
-		Changes: n, Page: web.Handler(), Logger: n.log, Accept: n.accept, OnPrimary: n.app.Commands,
+		Changes: n, Page: web.Handler(), Logger: n.log, Accept: n.accept, OnPrimary: n.app.Commands.Serve,
 		ClusterStatus: n.overviews.ClusterStatus, Health: n.replicaHealth, CheckSQLSize: n.sql.CheckSize, SQLBudget: n.sql.Bodies,
 		HostNames: []string{n.cfg.HTTP, n.cfg.Advertise}, MetricsNameTenants: n.cfg.DBDir != "",
 		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})

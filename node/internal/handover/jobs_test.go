@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -21,9 +22,9 @@ func (n *testNode) serveCommands(stopTimeout time.Duration) {
 }
 
 // wantStep checks the response to a new command.
-func (n *testNode) wantStep(when string, want onprimary.Kind) {
+func (n *testNode) wantStep(when string, want api.CommandKind) {
 	n.t.Helper()
-	_ = n.h.App.Commands.Serve(n.t.Context(), onprimary.Request{Program: "task"}, func(step onprimary.Step) error {
+	_ = n.h.App.Commands.Serve(n.t.Context(), api.CommandRequest{Program: "task"}, func(step api.CommandStep) error {
 		if step.Kind != want {
 			n.t.Errorf("%s, a command gets %+v, want %s", when, step, want)
 		}
@@ -36,15 +37,15 @@ func TestHandoverAndCommands(t *testing.T) {
 		"a failed switchover admits commands again": func(t *testing.T, n *testNode) {
 			n.serveCommands(time.Second)
 			testenv.Must(t, n.h.AwaitJobs(t.Context()))
-			n.wantStep("during the switchover", onprimary.Refuse)
+			n.wantStep("during the switchover", api.CommandRefuse)
 			n.onSync = func() error { return errDown }
 			wantError(t, n.h.Handover(t.Context(), "n2"), errDown.Error())
-			n.wantStep("after the failure", onprimary.Run)
+			n.wantStep("after the failure", api.CommandRun)
 		},
 		"a stop waits a minute for an idle console": func(t *testing.T, n *testNode) {
 			n.serveCommands(90 * time.Minute)
 			go func() { // ends with the test
-				_ = n.h.App.Commands.Serve(t.Context(), onprimary.Request{Program: "console"}, func(onprimary.Step) error { return nil })
+				_ = n.h.App.Commands.Serve(t.Context(), api.CommandRequest{Program: "console"}, func(api.CommandStep) error { return nil })
 			}()
 			synctest.Wait()
 			began := time.Now()

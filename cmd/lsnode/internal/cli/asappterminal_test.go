@@ -20,7 +20,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -63,7 +62,7 @@ func newRootShell(t *testing.T) *rootShell {
 
 func (s *rootShell) install() {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = json.NewEncoder(w).Encode(onprimary.Step{Kind: onprimary.Run, Silence: time.Hour, Grace: time.Minute})
+		_ = json.NewEncoder(w).Encode(api.CommandStep{Kind: api.CommandRun, Silence: time.Hour, Grace: time.Minute})
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	}))

@@ -19,8 +19,8 @@ import (
 
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/pty"
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/reaper"
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/node/api"
 )
 
 type onPrimaryCmd struct {
@@ -83,9 +83,9 @@ func (r *onPrimaryRun) runCommand() error {
 	}
 	defer s.close()
 	switch {
-	case step.Kind == onprimary.Refuse && r.Skip:
+	case step.Kind == api.CommandRefuse && r.Skip:
 		return nil
-	case step.Kind == onprimary.Refuse:
+	case step.Kind == api.CommandRefuse:
 		return r.explain(errors.New(step.Reason))
 	}
 	// A process outside the terminal's foreground group could not use the terminal.
@@ -108,7 +108,7 @@ func (r *onPrimaryRun) warnOfChange(ctx context.Context, s *stepStream) {
 	}
 	warn := sync.OnceFunc(func() { r.app.messagef("lsnode: warning: "+warning+newline, printable(r.program)) })
 	for step := range s.steps {
-		if step.Kind == onprimary.Deposed {
+		if step.Kind == api.CommandDeposed {
 			warning = "this host is no longer the primary; %s continues read-only"
 			warn()
 		}

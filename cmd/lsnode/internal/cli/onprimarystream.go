@@ -14,7 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -30,8 +29,8 @@ var (
 
 // stepStream is an open request of "lsnode on-primary". The node counts the command as running until close is called.
 type stepStream struct {
-	steps chan onprimary.Step // closed when the request has ended
-	err   error               // why it has ended; valid once steps is closed
+	steps chan api.CommandStep // closed when the request has ended
+	err   error                // why it has ended; valid once steps is closed
 	close func()
 	token string
 }
@@ -47,10 +46,10 @@ func (r *onPrimaryRun) connect() (*stepStream, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.app.ctx)) // the command may outlast a signal
-	s := &stepStream{steps: make(chan onprimary.Step), close: cancel, token: client.Token}
+	s := &stepStream{steps: make(chan api.CommandStep), close: cancel, token: client.Token}
 	go func() { // ends soon after s.close
 		defer close(s.steps)
-		s.err = client.OnPrimary(ctx, onprimary.Request{Program: r.program, Worker: r.Worker}, func(step onprimary.Step) {
+		s.err = client.OnPrimary(ctx, api.CommandRequest{Program: r.program, Worker: r.Worker}, func(step api.CommandStep) {
 			select {
 			case s.steps <- step:
 			case <-ctx.Done():
@@ -62,10 +61,10 @@ func (r *onPrimaryRun) connect() (*stepStream, error) {
 
 // awaitAdmission sends a request, and returns its first step that is Run, or Refuse on behalf of another host. The
 // caller must close the stream.
-func (r *onPrimaryRun) awaitAdmission() (_ *stepStream, _ onprimary.Step, err error) {
+func (r *onPrimaryRun) awaitAdmission() (_ *stepStream, _ api.CommandStep, err error) {
 	s, err := r.connect()
 	if err != nil {
-		return nil, onprimary.Step{}, err
+		return nil, api.CommandStep{}, err
 	}
 	silence := time.NewTimer(firstStepTimeout)
 	defer silence.Stop()
@@ -75,11 +74,11 @@ func (r *onPrimaryRun) awaitAdmission() (_ *stepStream, _ onprimary.Step, err er
 			switch {
 			case !open:
 				err = s.err
-			case step.Kind == onprimary.Refuse && step.NoOtherHost: // even with --skip
+			case step.Kind == api.CommandRefuse && step.NoOtherHost: // even with --skip
 				err = errors.New(step.Reason + ", and no other host runs commands meanwhile; try again later")
-			case step.Kind == onprimary.Run, step.Kind == onprimary.Refuse:
+			case step.Kind == api.CommandRun, step.Kind == api.CommandRefuse:
 				return s, step, nil
-			case step.Kind == onprimary.Stop:
+			case step.Kind == api.CommandStop:
 				err = errRecalled
 			case r.Worker:
 				r.reportWaiting(step.Reason)
@@ -96,7 +95,7 @@ func (r *onPrimaryRun) awaitAdmission() (_ *stepStream, _ onprimary.Step, err er
 		}
 	}
 	s.close()
-	return nil, onprimary.Step{}, err
+	return nil, api.CommandStep{}, err
 }
 
 // isStopSignal reports whether a signal asks a process to exit.

@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/internal/sys/proctree"
+	"github.com/lsnode/lsnode/node/api"
 	"golang.org/x/sys/unix"
 )
 
@@ -46,7 +46,7 @@ func (r *onPrimaryRun) runWorker() error {
 
 // runTerm runs the worker once, and closes s when all its processes have exited. again means that the node's role or failure
 // has ended the worker.
-func (r *onPrimaryRun) runTerm(s *stepStream, run onprimary.Step) (again bool, _ error) {
+func (r *onPrimaryRun) runTerm(s *stepStream, run api.CommandStep) (again bool, _ error) {
 	defer s.close()
 	r.waiting = ""
 	r.app.messagef("lsnode: this host is the primary; starting %s\n", printable(r.program))
@@ -98,7 +98,7 @@ func (w *worker) members(known proctree.Table) proctree.Table {
 }
 
 // supervise returns "" when all of the worker's processes have exited, or earlier the reason to kill them.
-func (w *worker) supervise(s *stepStream, run onprimary.Step) (killReason string) {
+func (w *worker) supervise(s *stepStream, run api.CommandStep) (killReason string) {
 	silence, suspect := time.NewTimer(run.Silence), false
 	defer silence.Stop()
 	exited := w.exited // nil once the first process has exited
@@ -113,7 +113,7 @@ func (w *worker) supervise(s *stepStream, run onprimary.Step) (killReason string
 			}
 			silence.Reset(step.Silence)
 			suspect = false
-			if step.Kind == onprimary.Stop {
+			if step.Kind == api.CommandStop {
 				recall()
 				w.handOver(step.Grace)
 			}

@@ -16,35 +16,3 @@
 //
 // Safety does not depend on this package: the fence makes the databases read-only, whatever still runs.
 package onprimary
-
-import "time"
-
-// Request describes a client's command.
-type Request struct {
-	Program string // without arguments, which may hold secrets
-	Worker  bool
-}
-
-// Kind is the instruction in a [Step].
-type Kind string
-
-// The instructions. Clients ignore others, so that later versions can add some.
-const (
-	Wait    Kind = "wait"    // do not start the command yet
-	Refuse  Kind = "refuse"  // do not start the command; the stream ends
-	Run     Kind = "run"     // start the command, or let it continue
-	Stop    Kind = "stop"    // stop the worker while it can still write
-	Deposed Kind = "deposed" // the command can no longer write
-)
-
-// Step is one line of the stream.
-type Step struct {
-	Kind   Kind   `json:"step"`
-	Reason string `json:"reason,omitempty"` // with Wait and Refuse
-	// NoOtherHost is set with Refuse if no other host runs the command either, so that skipping it silently would lose a job.
-	NoOtherHost bool `json:"no_other_host,omitempty"`
-	// Silence is the time after which the client must assume that the node has failed, unless another step arrives.
-	Silence time.Duration `json:"silence_ns"`
-	// Grace is how long a worker's processes may take to exit after SIGTERM. It is set with Run and Stop.
-	Grace time.Duration `json:"grace_ns,omitempty"`
-}

@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/sys/notify"
+	"github.com/lsnode/lsnode/node/api"
 )
 
 const (
 	// idleHeartbeat is the interval between steps, unless a worker runs.
 	idleHeartbeat = time.Second
-	// idleSilence is [Step.Silence] for those steps.
+	// idleSilence is [api.CommandStep.Silence] for those steps.
 	idleSilence = 5 * time.Second
-	// soleSilence is [Step.Silence] for the worker of a sole voter. That node has no successor, so a stall is no reason to
+	// soleSilence is [api.CommandStep.Silence] for the worker of a sole voter. That node has no successor, so a stall is no reason to
 	// kill a job.
 	soleSilence = 30 * time.Second
 	// promotionWait is how long a command other than a worker waits for a promotion that is under way.
@@ -50,7 +51,7 @@ type Config struct {
 
 // Command describes a running command.
 type Command struct {
-	Request
+	api.CommandRequest
 	Since time.Time
 }
 
@@ -80,7 +81,7 @@ func New(config Config) *Registry { return &Registry{config: config} }
 
 // Serve sends one client its steps. It returns when ctx is done, when send fails, after Refuse, or when a worker's term
 // has ended.
-func (r *Registry) Serve(ctx context.Context, req Request, send func(Step) error) error {
+func (r *Registry) Serve(ctx context.Context, req api.CommandRequest, send func(api.CommandStep) error) error {
 	began := time.Now()
 	for {
 		cluster, own := r.config.Changed(), r.changed.Next()
@@ -95,9 +96,9 @@ func (r *Registry) Serve(ctx context.Context, req Request, send func(Step) error
 		}
 		awaitsPromotion := role.Promoting && time.Since(began) < promotionWait
 		if !req.Worker && !awaitsPromotion {
-			return send(Step{Kind: Refuse, Reason: reason, NoOtherHost: role.excludesOthers()})
+			return send(api.CommandStep{Kind: api.CommandRefuse, Reason: reason, NoOtherHost: role.excludesOthers()})
 		}
-		if err := send(Step{Kind: Wait, Reason: reason, Silence: idleSilence}); err != nil {
+		if err := send(api.CommandStep{Kind: api.CommandWait, Reason: reason, Silence: idleSilence}); err != nil {
 			return err
 		}
 		select {
@@ -123,7 +124,7 @@ func (r Role) recheckInterval() time.Duration {
 
 // admit registers a command, or returns why it must not start. One lock covers the check and the registration, so a handover
 // either waits for a command or prevents it.
-func (r *Registry) admit(req Request, role Role) (_ *command, reason string) {
+func (r *Registry) admit(req api.CommandRequest, role Role) (_ *command, reason string) {
 	if role.Epoch == 0 {
 		return nil, role.Reason
 	}
@@ -139,15 +140,15 @@ func (r *Registry) admit(req Request, role Role) (_ *command, reason string) {
 	case r.halted == role.Epoch:
 		return nil, "this node is handing the primary role over"
 	}
-	c := &command{Command: Command{Request: req, Since: time.Now()}, epoch: role.Epoch}
+	c := &command{Command: Command{CommandRequest: req, Since: time.Now()}, epoch: role.Epoch}
 	r.running = append(r.running, c)
 	return c, ""
 }
 
 // attend sends the steps of an admitted command.
-func (r *Registry) attend(ctx context.Context, c *command, send func(Step) error) error {
+func (r *Registry) attend(ctx context.Context, c *command, send func(api.CommandStep) error) error {
 	over := r.config.TermOver(c.epoch)
-	step := Step{Kind: Run, Silence: idleSilence, Grace: r.config.StopTimeout}
+	step := api.CommandStep{Kind: api.CommandRun, Silence: idleSilence, Grace: r.config.StopTimeout}
 	for {
 		own, role, interval := r.changed.Next(), r.config.Role(), idleHeartbeat
 		if c.Worker {
@@ -164,7 +165,7 @@ func (r *Registry) attend(ctx context.Context, c *command, send func(Step) error
 			if c.Worker {
 				return nil
 			}
-			over, step = nil, Step{Kind: Deposed, Silence: idleSilence}
+			over, step = nil, api.CommandStep{Kind: api.CommandDeposed, Silence: idleSilence}
 		case <-own:
 		case <-time.After(interval):
 		case <-ctx.Done():
@@ -173,15 +174,15 @@ func (r *Registry) attend(ctx context.Context, c *command, send func(Step) error
 	}
 }
 
-func (r *Registry) workerStep(c *command, role Role) Step {
+func (r *Registry) workerStep(c *command, role Role) api.CommandStep {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	step := Step{Kind: Run, Silence: role.Lease, Grace: r.config.StopTimeout}
+	step := api.CommandStep{Kind: api.CommandRun, Silence: role.Lease, Grace: r.config.StopTimeout}
 	if role.SoleVoter {
 		step.Silence = soleSilence
 	}
 	if !c.killAt.IsZero() {
-		step.Kind, step.Grace = Stop, time.Until(c.killAt)
+		step.Kind, step.Grace = api.CommandStop, time.Until(c.killAt)
 	}
 	return step
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/sys/notify"
+	"github.com/lsnode/lsnode/node/api"
 )
 
 const stopTimeout = 10 * time.Second
@@ -93,7 +94,7 @@ type client struct {
 	ended chan struct{}
 
 	mu    sync.Mutex
-	last  Step
+	last  api.CommandStep
 	count int
 }
 
@@ -102,7 +103,7 @@ func (n *node) connect(program string, worker bool) *client {
 	c := &client{t: n.t, exit: func() { cancel(); synctest.Wait() }, ended: make(chan struct{})}
 	go func() {
 		defer close(c.ended)
-		_ = n.Serve(ctx, Request{Program: program, Worker: worker}, func(step Step) error {
+		_ = n.Serve(ctx, api.CommandRequest{Program: program, Worker: worker}, func(step api.CommandStep) error {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.last = step
@@ -114,14 +115,14 @@ func (n *node) connect(program string, worker bool) *client {
 	return c
 }
 
-func (c *client) steps() (last Step, count int) {
+func (c *client) steps() (last api.CommandStep, count int) {
 	synctest.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last, c.count
 }
 
-func (c *client) expect(when string, want Kind) Step {
+func (c *client) expect(when string, want api.CommandKind) api.CommandStep {
 	c.t.Helper()
 	step, _ := c.steps()
 	if step.Kind != want {
@@ -132,26 +133,26 @@ func (c *client) expect(when string, want Kind) Step {
 
 func TestOnlyTheWritablePrimaryAdmitsCommands(t *testing.T) {
 	onFollower(t, func(t *testing.T, n *node) {
-		if step := n.connect("task", false).expect("on a follower", Refuse); step.Reason != "the primary is n2" {
+		if step := n.connect("task", false).expect("on a follower", api.CommandRefuse); step.Reason != "the primary is n2" {
 			t.Errorf("the reason is %q, want the primary's name", step.Reason)
 		}
 		worker := n.connect("jobs", true)
-		worker.expect("on a follower", Wait)
+		worker.expect("on a follower", api.CommandWait)
 
 		n.set(func() { n.role.Promoting = true })
 		impatient := n.connect("task", false)
-		impatient.expect("during a promotion", Wait)
+		impatient.expect("during a promotion", api.CommandWait)
 		time.Sleep(promotionWait + time.Second)
-		impatient.expect("during an endless promotion", Refuse)
+		impatient.expect("during an endless promotion", api.CommandRefuse)
 
 		n.set(func() { n.role.Promoting, n.restoring = false, true })
 		n.promote(1)
-		n.connect("task", false).expect("during a restore", Refuse)
-		worker.expect("during a restore", Wait)
+		n.connect("task", false).expect("during a restore", api.CommandRefuse)
+		worker.expect("during a restore", api.CommandWait)
 
 		n.set(func() { n.restoring = false })
-		worker.expect("on the primary", Run)
-		n.connect("task", false).expect("on the primary", Run)
+		worker.expect("on the primary", api.CommandRun)
+		n.connect("task", false).expect("on the primary", api.CommandRun)
 		if running := n.Running(); len(running) != 2 || running[0].Program != "jobs" || running[1].Program != "task" {
 			t.Errorf("Running() = %+v, want jobs and task", running)
 		}
@@ -163,14 +164,14 @@ func TestHandoverWaitsForCommandsAndStopsOnlyWorkers(t *testing.T) {
 		n.promote(1)
 		worker, task := n.connect("jobs", true), n.connect("task", false)
 		returned := n.halt(1)
-		if step := worker.expect("during a handover", Stop); step.Grace != stopTimeout {
+		if step := worker.expect("during a handover", api.CommandStop); step.Grace != stopTimeout {
 			t.Errorf("the worker's grace is %v, want %v", step.Grace, stopTimeout)
 		}
-		task.expect("during a handover", Run)
-		n.connect("late", false).expect("during a handover", Refuse)
+		task.expect("during a handover", api.CommandRun)
+		n.connect("late", false).expect("during a handover", api.CommandRefuse)
 		worker.exit()
 		worker = n.connect("jobs", true)
-		worker.expect("during a handover", Wait)
+		worker.expect("during a handover", api.CommandWait)
 		if returned() {
 			t.Fatal("Halt has returned while a command runs")
 		}
@@ -179,7 +180,7 @@ func TestHandoverWaitsForCommandsAndStopsOnlyWorkers(t *testing.T) {
 			t.Fatal("Halt still waits after the last command")
 		}
 		n.Resume()
-		worker.expect("after a failed handover", Run)
+		worker.expect("after a failed handover", api.CommandRun)
 	})
 }
 
@@ -196,12 +197,12 @@ func TestHandoverProceedsAfterTheTimeout(t *testing.T) {
 			t.Errorf("no warning names the command:\n%s", log)
 		}
 		n.depose()
-		console.expect("after the term", Deposed)
+		console.expect("after the term", api.CommandDeposed)
 		if !isClosed(worker.ended) {
 			t.Error("the worker's stream has outlasted the term")
 		}
 		n.promote(3)
-		n.connect("jobs", true).expect("in the next term", Run)
+		n.connect("jobs", true).expect("in the next term", api.CommandRun)
 	})
 }
 
@@ -240,7 +241,7 @@ func TestShutdownWaitsOnce(t *testing.T) {
 			t.Error("Halt waits after Release")
 		}
 		n.Resume()
-		n.connect("jobs", true).expect("after a stopping node's failed handover", Wait)
+		n.connect("jobs", true).expect("after a stopping node's failed handover", api.CommandWait)
 	})
 }
 
@@ -253,7 +254,7 @@ func TestSoleVoterStopWaitsOnlyForWorkers(t *testing.T) {
 			t.Fatal("Close() ignores the worker")
 		}
 		returned := n.halt(1)
-		worker.expect("during a stop", Stop)
+		worker.expect("during a stop", api.CommandStop)
 		worker.exit()
 		if !returned() {
 			t.Error("the stop waits for a command that can continue to write")
@@ -282,7 +283,7 @@ func TestOnlyWorkersGetALongTimeout(t *testing.T) {
 				end(n)
 				if withWorker && reason != errTermOver {
 					time.Sleep(time.Hour - 2*maxCommandWait)
-					if step := worker.expect("during the wait", Stop); returned() || step.Grace < maxCommandWait {
+					if step := worker.expect("during the wait", api.CommandStop); returned() || step.Grace < maxCommandWait {
 						t.Fatalf("%v: the worker has lost its timeout: %+v", reason, step)
 					}
 					worker.exit()
@@ -317,7 +318,7 @@ func TestSwitchoverDuringAStopShortensTheWorkersGrace(t *testing.T) {
 		for _, timeout := range []time.Duration{time.Hour, stopTimeout, time.Hour} {
 			n.haltFor(1, timeout)
 		}
-		if step := worker.expect("during both", Stop); step.Grace != stopTimeout {
+		if step := worker.expect("during both", api.CommandStop); step.Grace != stopTimeout {
 			t.Errorf("the worker's grace is %v, want %v", step.Grace, stopTimeout)
 		}
 	})
@@ -340,7 +341,7 @@ func TestRefusalReportsWhetherAnotherHostRunsTheCommand(t *testing.T) {
 			c.prepare(n)
 			task := n.connect("task", false)
 			time.Sleep(promotionWait + time.Second)
-			if step := task.expect(name, Refuse); step.NoOtherHost != c.noOtherHost {
+			if step := task.expect(name, api.CommandRefuse); step.NoOtherHost != c.noOtherHost {
 				t.Errorf("%s: got %+v", name, step)
 			}
 		})
@@ -353,10 +354,10 @@ func TestStoppingSoleVoterAdmitsCommandsButNoWorkers(t *testing.T) {
 		n.promote(1)
 		n.Close(true)
 		n.halt(1)
-		n.connect("task", false).expect("during the stop", Run)
-		n.connect("jobs", true).expect("during the stop", Wait)
+		n.connect("task", false).expect("during the stop", api.CommandRun)
+		n.connect("jobs", true).expect("during the stop", api.CommandWait)
 		n.set(func() { n.role.SoleVoter = false })
-		n.connect("task", false).expect("after a second voter has joined", Refuse)
+		n.connect("task", false).expect("after a second voter has joined", api.CommandRefuse)
 	})
 }
 
@@ -367,7 +368,7 @@ func TestSoleVoterThatFencesAtItsStopAdmitsNoCommand(t *testing.T) {
 		if n.Close(false) {
 			t.Error("a registry without commands is busy")
 		}
-		n.connect("task", false).expect("during the stop", Refuse)
+		n.connect("task", false).expect("during the stop", api.CommandRefuse)
 	})
 }
 
@@ -376,8 +377,8 @@ func TestNodeLearnsOfEachCommandButNotOfWorkers(t *testing.T) {
 		commands := 0
 		n.config.OnCommand = func(context.Context) { n.mu.Lock(); defer n.mu.Unlock(); commands++ }
 		n.promote(1)
-		n.connect("jobs", true).expect("on the primary", Run)
-		n.connect("task", false).expect("on the primary", Run)
+		n.connect("jobs", true).expect("on the primary", api.CommandRun)
+		n.connect("task", false).expect("on the primary", api.CommandRun)
 		if commands != 1 {
 			t.Errorf("OnCommand was called %d times, want once", commands)
 		}
