@@ -237,8 +237,8 @@ func (c *Cluster) abstains() bool {
 
 // diskFull reports whether a disk of this node is known to be full.
 func (c *Cluster) diskFull() bool {
-	data, ok := c.currentData().(DiskData)
-	return ok && data.DiskFull()
+	data := c.currentData()
+	return data != nil && data.DiskFull()
 }
 
 func (c *Cluster) setTerm(t *primary) {

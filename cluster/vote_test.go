@@ -16,6 +16,8 @@ type emptyData struct{ Data }
 
 func (emptyData) NoPromote() bool { return false }
 
+func (emptyData) DiskFull() bool { return false }
+
 func (emptyData) Positions(context.Context, uint64, state.Timeline) (map[string]state.Position, error) {
 	return nil, nil
 }

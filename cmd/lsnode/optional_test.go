@@ -19,9 +19,6 @@ import (
 // A wrapper hides such methods without a compile error. So new code uses a function field in a configuration, or
 // store.FindCapability for a store.
 var optionalInterfaces = map[string][]string{
-	// Released programs implement these. Package node asserts at compile time that its own types do.
-	"cluster":                 {"DiskData"},
-	"node/api":                {"AppRestarter", "ArchiveSyncer", "ArchiveTester", "Backfiller", "Deleter", "NewDiskSnapshotter", "OnceRunner"},
 	"internal/optional/proxy": {"ChangeTracker", "CloseWrite", "NetConn"},
 
 	// Like the last two above, these inspect connections, errors and panics of the standard library.

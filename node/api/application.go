@@ -65,24 +65,11 @@ type RestartStep struct {
 	Seconds float64 `json:"seconds,omitempty"`
 }
 
-// AppRestarter is a [Backend] that can restart the application across the cluster.
-type AppRestarter interface {
-	// RestartApp restarts the application on one host after another. It passes each intermediate step to the
-	// report callback, and returns the final step. If ctx is done, it finishes the host in progress and leaves
-	// the remaining hosts unchanged.
-	RestartApp(ctx context.Context, req RestartApp, report func(RestartStep)) RestartStep
-}
-
 // restartTimeout is the default of RestartApp.Timeout.
 const restartTimeout = 5 * time.Minute
 
 // restartApp streams the steps of an application restart as lines of JSON. Empty lines are keepalives.
 func (s *Server) restartApp(w http.ResponseWriter, r *http.Request) {
-	restarter, ok := s.cfg.Backend.(AppRestarter)
-	if !ok {
-		notFound(w, r)
-		return
-	}
 	timeout, err := durationParam(r, "timeout", restartTimeout)
 	if err == nil && timeout == 0 {
 		err = errors.New("restart the application: the timeout must be positive")
@@ -101,7 +88,7 @@ func (s *Server) restartApp(w http.ResponseWriter, r *http.Request) {
 	req, steps := RestartApp{Node: r.URL.Query().Get("node"), Timeout: timeout}, make(chan RestartStep)
 	go func() { // the loop below waits for this goroutine
 		defer close(steps)
-		steps <- restarter.RestartApp(ctx, req, func(step RestartStep) { steps <- step })
+		steps <- s.cfg.Backend.RestartApp(ctx, req, func(step RestartStep) { steps <- step })
 	}()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out := newFlushWriter(w)

@@ -8,25 +8,15 @@ import (
 	"time"
 )
 
-// Backfiller is a source of row changes ([Changes]) that can resend existing rows to a sink, such as a
-// webhook.
-type Backfiller interface {
-	// Backfill requests that all rows of the given tables be sent again to the named sink, such as a webhook.
-	// It returns once the request is stored in the cluster state. It must be called on the primary. Errors:
-	// [ErrNotPrimary], [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], ctx.Err().
-	Backfill(ctx context.Context, db, sink string, tables []string) error
-}
-
 func (s *Server) backfill(ctx context.Context, r *http.Request) error {
 	query := r.URL.Query()
 	if query.Get("sink") == "" || len(query["table"]) == 0 {
 		return fmt.Errorf("%w: a backfill requires the parameters sink and table", ErrInvalid)
 	}
-	b, ok := s.cfg.Changes.(Backfiller)
-	if !ok {
+	if s.cfg.Changes == nil {
 		return fmt.Errorf("%w: this node has no sinks", ErrRefused)
 	}
-	return b.Backfill(ctx, r.PathValue("name"), query.Get("sink"), query["table"])
+	return s.cfg.Changes.Backfill(ctx, r.PathValue("name"), query.Get("sink"), query["table"])
 }
 
 // Backfill requests that all rows of the given tables be sent again to the named sink (a consumer of row

@@ -26,6 +26,8 @@ func (fakeChanges) Changes(_ context.Context, db, since string, tables []string,
 		send(Change{ID: "b", Type: "transaction", Data: []byte(`{"long":"` + strings.Repeat("x", 200_000) + `"}`)}))
 }
 
+func (fakeChanges) Backfill(context.Context, string, string, []string) error { return ErrRefused }
+
 func TestChanges(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}, Events: eventLog(t, 1), Changes: fakeChanges{}, Tokens: clusterTokens(testToken)})
 	c.Token = testToken
@@ -53,6 +55,8 @@ type failingChanges struct{ err error }
 func (f failingChanges) Changes(_ context.Context, _, _ string, _ []string, send func(Change) error) error {
 	return errors.Join(send(Change{ID: "a-1", Type: "change", Data: []byte("{}")}), f.err)
 }
+
+func (failingChanges) Backfill(context.Context, string, string, []string) error { return ErrRefused }
 
 // If the source of row changes fails after the first event, the server logs the error and sends it to the
 // client. If the error is a cancellation, the server only ends the stream, so that the client reconnects.

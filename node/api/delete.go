@@ -2,19 +2,9 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"time"
 )
-
-// Deleter is implemented by a [Backend] that can delete databases.
-type Deleter interface {
-	// Delete unregisters a database, unless it is unregistered already, and removes it from all nodes. The name can
-	// then be used for a new database. The archive keeps the deleted one for the retention period. Delete must be
-	// called on the primary. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrRefused (a member is too old, or the last
-	// commits cannot be archived), ctx.Err().
-	Delete(ctx context.Context, db string) (Deleted, error)
-}
 
 // Deleted is the result of deleting a database.
 type Deleted struct {
@@ -40,15 +30,11 @@ type KeptFile struct {
 // deleteDatabase unregisters a database and deletes its files.
 func (s *Server) deleteDatabase(w http.ResponseWriter, r *http.Request) {
 	s.runChange(w, r, func(ctx context.Context) (any, error) {
-		d, ok := s.cfg.Backend.(Deleter)
-		if !ok {
-			return nil, fmt.Errorf("%w: this node cannot delete databases", ErrRefused)
-		}
-		return d.Delete(ctx, r.PathValue("name"))
+		return s.cfg.Backend.Delete(ctx, r.PathValue("name"))
 	})
 }
 
-// Delete removes a database from all nodes; see [Deleter].
+// Delete removes a database from all nodes; see [Maintenance.Delete].
 func (c *Client) Delete(ctx context.Context, db string, timeout time.Duration) (Deleted, error) {
 	return postAs[Deleted](ctx, c, databasePath(db, "delete"), timeoutQuery(timeout))
 }

@@ -29,6 +29,12 @@ type Maintenance interface {
 	// the primary. Errors: ErrNotPrimary, ErrUnknownDatabase, ctx.Err().
 	Unregister(ctx context.Context, db string) error
 
+	// Delete unregisters a database, unless it is unregistered already, and removes it from all nodes. The name can
+	// then be used for a new database. The archive keeps the deleted one for the retention period. Delete must be
+	// called on the primary. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrRefused (a member is too old, or the last
+	// commits cannot be archived), ctx.Err().
+	Delete(ctx context.Context, db string) (Deleted, error)
+
 	// Reseed makes a follower, given by name or ID, compare every page of its replicas with the primary's and
 	// fetch the pages that differ. Replicas that cannot be opened are fetched in full. Reseed returns once all
 	// replicas are up to date, and may be called on any node. Errors: ErrUnknownNode, ErrRefused (the node

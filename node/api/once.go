@@ -86,24 +86,6 @@ type OnceEnd struct {
 	Databases []string
 }
 
-// OnceRunner is a [Backend] that coordinates commands that must run only once in the cluster, such as
-// migrations. Both methods may be called on any node.
-type OnceRunner interface {
-	// Once serves one "lsnode once" client. Through the callback, it tells the client what to do, such as to
-	// wait or to run its command. The call blocks while that command runs.
-	//
-	// If ctx is done, the client is assumed to be gone. Errors: ErrRefused, ctx.Err().
-	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
-
-	// EndOnce records the result of a run-once command that was executed on this host. If the command
-	// succeeded, EndOnce returns the new position of each database, by name. It omits the positions if there
-	// are more than 64 databases.
-	//
-	// After an error, the caller must not assume that the result was recorded. Errors: ErrRefused,
-	// ErrNotPrimary, ErrNotServed, ctx.Err().
-	EndOnce(ctx context.Context, e OnceEnd) (map[string]string, error)
-}
-
 const (
 	// onceHeartbeat is the interval between empty keepalive lines in the responses to POST /v1/once and POST
 	// /v1/restart-app.
@@ -117,7 +99,6 @@ const (
 // is a stream of JSON lines with instructions for the client, such as to wait or to run the command. Empty
 // lines are keepalives.
 func (s *Server) once(w http.ResponseWriter, r *http.Request) {
-	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
 	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
 		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true", Promote: query.Get("promote") == "true",
@@ -125,7 +106,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	if files, err := strconv.Atoi(query.Get("files")); err == nil {
 		req.Checksum, req.Files = true, files
 	}
-	if !ok || req.ID == "" || req.Digest == "" {
+	if req.ID == "" || req.Digest == "" {
 		writeError(w, http.StatusBadRequest, "once: specify the release with ?id= and its command with ?command= and ?digest=")
 		return
 	}
@@ -138,7 +119,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
-		ended <- runner.Once(ctx, req, func(step OnceStep) error {
+		ended <- s.cfg.Backend.Once(ctx, req, func(step OnceStep) error {
 			// OnceRun tells the client to start its command, such as a migration. Revoking the client's token
 			// must not abort that command, so stop checking the token from here on. The client still needs a
 			// valid token to report the result.
@@ -195,18 +176,17 @@ type OnceEnded struct {
 }
 
 func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
-	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
 	attempt, err := strconv.ParseUint(query.Get("attempt"), 10, 64)
 	status, statusErr := strconv.Atoi(query.Get("status"))
-	if !ok || err != nil || statusErr != nil {
+	if err != nil || statusErr != nil {
 		writeError(w, http.StatusBadRequest, "once: specify the finished attempt and its exit status with ?id=, "+
 			"?attempt= and ?status=")
 		return
 	}
 	end := OnceEnd{ID: query.Get("id"), Attempt: attempt, Status: status, Databases: query["db"]}
 	s.runChange(w, r, func(ctx context.Context) (any, error) {
-		bookmarks, err := runner.EndOnce(ctx, end)
+		bookmarks, err := s.cfg.Backend.EndOnce(ctx, end)
 		return OnceEnded{Bookmarks: bookmarks}, err
 	})
 }

@@ -97,6 +97,8 @@ func (n *rotatingNode) Changes(_ context.Context, _, since string, _ []string, s
 	return err
 }
 
+func (*rotatingNode) Backfill(context.Context, string, string, []string) error { return ErrRefused }
+
 // zeros is an endless reader that stands in for streamed result rows.
 type zeros struct{}
 

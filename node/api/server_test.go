@@ -69,6 +69,12 @@ func (b *fakeBackend) Rollback(ctx context.Context, db string, to Point, preview
 func (b *fakeBackend) Snapshot(ctx context.Context, db string) (Snapshotted, error) {
 	return Snapshotted{Database: db, TXID: "0000000000000007", Checksum: "8000000000000001", Archive: "file:///a"}, b.do(ctx, "snapshot "+db)
 }
+func (b *fakeBackend) SnapshotToNewDisk(ctx context.Context, db string) (Snapshotted, error) {
+	return Snapshotted{Database: db}, b.do(ctx, "snapshot to new disk "+db)
+}
+func (b *fakeBackend) Archived(ctx context.Context, db string) error {
+	return b.do(ctx, "archived "+db)
+}
 func (b *fakeBackend) TestArchive(ctx context.Context, db string) (ArchiveTested, error) {
 	return ArchiveTested{Database: db, TXID: "0000000000000007", Archive: "file:///a"}, b.do(ctx, "test "+db)
 }

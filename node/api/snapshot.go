@@ -17,23 +17,10 @@ type Snapshotted struct {
 	Initialized []string `json:"initialized,omitempty"`
 }
 
-// NewDiskSnapshotter is a [Backend] that can start a new archive after the archive's disk was replaced.
-type NewDiskSnapshotter interface {
-	// SnapshotToNewDisk is like [Backend.Snapshot], but first starts a new archive in every archive destination
-	// that is empty. Normally the node refuses to write to a destination that has become empty, because its
-	// disk may just be unmounted.
-	SnapshotToNewDisk(ctx context.Context, db string) (Snapshotted, error)
-}
-
 func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
 	snapshot := s.cfg.Backend.Snapshot
 	if r.URL.Query().Get("new_disk") == "true" {
-		b, ok := s.cfg.Backend.(NewDiskSnapshotter)
-		if !ok {
-			writeError(w, http.StatusConflict, "snapshot: this node has no archive to initialize")
-			return
-		}
-		snapshot = b.SnapshotToNewDisk
+		snapshot = s.cfg.Backend.SnapshotToNewDisk
 	}
 	s.runChange(w, r, func(ctx context.Context) (any, error) { return snapshot(ctx, r.PathValue("name")) })
 }

@@ -73,7 +73,7 @@ func (s *Server) syncOnce(ctx context.Context, name, query string, timeout time.
 	defer cancel()
 	synced, err := s.cfg.Backend.Sync(ctx, name)
 	if err == nil && archived {
-		err = s.waitArchived(ctx, name)
+		err = s.cfg.Backend.Archived(ctx, name)
 		synced.Archived = true
 	}
 	if err == nil {
@@ -87,15 +87,6 @@ func (s *Server) syncOnce(ctx context.Context, name, query string, timeout time.
 		failed.Evidence = failure.Evidence
 	}
 	return statusCodeOf(err), failed
-}
-
-// waitArchived blocks until everything committed to the database so far is in the archive.
-func (s *Server) waitArchived(ctx context.Context, name string) error {
-	b, ok := s.cfg.Backend.(ArchiveSyncer)
-	if !ok {
-		return fmt.Errorf("archive %s: %w: this node has no archive", name, ErrRefused)
-	}
-	return b.Archived(ctx, name)
 }
 
 // serveSyncProtocol upgrades the connection and serves sync requests until the client disconnects, its

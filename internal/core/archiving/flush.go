@@ -80,7 +80,7 @@ const (
 
 // Archived blocks until at least one destination has all commits made to the database before the call,
 // regardless of the archiving interval. It fails unless this node is the primary. It implements
-// [api.ArchiveSyncer].
+// [api.Backend.Archived].
 func (a *Archives) Archived(ctx context.Context, name string) error {
 	return a.WithArchiver(ctx, "archive", name, func(ctx context.Context, destinations *fanout.Archiver) error {
 		d, pos := a.Databases.Known(name), a.TXLog.Last(name)

@@ -10,9 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-var _ api.AppRestarter = (*Node)(nil)
-
-// RestartApp implements [api.AppRestarter].
+// RestartApp implements [api.Backend].
 func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
 	return rollout.Run(ctx, n.deployer, n.cfg.Name, req, report)
 }

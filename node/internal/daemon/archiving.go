@@ -11,23 +11,17 @@ func (n *Node) Snapshot(ctx context.Context, name string) (api.Snapshotted, erro
 	return n.archives().Snapshot(ctx, name)
 }
 
-// SnapshotToNewDisk implements [api.NewDiskSnapshotter].
+// SnapshotToNewDisk implements [api.Backend].
 func (n *Node) SnapshotToNewDisk(ctx context.Context, name string) (api.Snapshotted, error) {
 	return n.archives().SnapshotToNewDisk(ctx, name)
 }
 
-// Archived implements [api.ArchiveSyncer].
+// Archived implements [api.Backend].
 func (n *Node) Archived(ctx context.Context, name string) error {
 	return n.archives().Archived(ctx, name)
 }
 
-// TestArchive implements [api.ArchiveTester].
+// TestArchive implements [api.Backend].
 func (n *Node) TestArchive(ctx context.Context, name string) (api.ArchiveTested, error) {
 	return n.archives().Test(ctx, name)
 }
-
-var (
-	_ api.ArchiveSyncer      = (*Node)(nil)
-	_ api.ArchiveTester      = (*Node)(nil)
-	_ api.NewDiskSnapshotter = (*Node)(nil)
-)

@@ -313,13 +313,10 @@ func (n *Node) NoPromote() bool {
 	return n.cfg.NoPromote || !n.cluster.SoleVoter() && (n.disks.Err() != nil || n.handover.Declines() || n.yieldsForVolume())
 }
 
-// DiskFull implements [cluster.DiskData].
+// DiskFull implements [cluster.Data].
 func (n *Node) DiskFull() bool { return n.disks.Full() }
 
-var (
-	_ cluster.Data     = (*Node)(nil)
-	_ cluster.DiskData = (*Node)(nil)
-)
+var _ cluster.Data = (*Node)(nil)
 
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.FollowerTerm) error {

@@ -22,12 +22,9 @@ const captureTimeout = 30 * time.Second
 // onceHost adapts a Node to [once.Host].
 type onceHost struct{ *Node }
 
-var (
-	_ once.Host      = onceHost{}
-	_ api.OnceRunner = (*Node)(nil)
-)
+var _ once.Host = onceHost{}
 
-// Once implements [api.OnceRunner].
+// Once implements [api.Backend].
 func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep) error) error {
 	if req.UnderExec = req.UnderExec && n.cfg.HasApplication(); !req.UnderExec {
 		return once.Run(ctx, onceHost{n}, req, report)
@@ -52,7 +49,7 @@ func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep)
 	})
 }
 
-// EndOnce implements [api.OnceRunner].
+// EndOnce implements [api.Backend].
 func (n *Node) EndOnce(ctx context.Context, e api.OnceEnd) (map[string]string, error) {
 	bookmarks, err := once.End(ctx, onceHost{n}, e)
 	t, _ := n.cluster.State().Task(e.ID)

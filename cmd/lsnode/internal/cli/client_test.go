@@ -27,6 +27,8 @@ import (
 
 // fakeNode is a fake backend for a real API server.
 type fakeNode struct {
+	api.Backend // nil; the tests call only the methods below
+
 	address     string
 	dataDir     string
 	events      *events.Log

@@ -47,6 +47,14 @@ func TestAnswers(t *testing.T) {
 		{"POST", "/v1/databases/app/sync", 421, "follows an archive"},
 		{"POST", "/v1/switchover", 401, "Authorization"},
 		{"POST", "/v1/databases/app/rollback", 401, "Authorization"},
+		{"POST", "/v1/databases/app/sync?archived=true", 421, "follows an archive"},
+		{"POST", "/v1/databases/app/snapshot?new_disk=true", 401, "Authorization"},
+		{"POST", "/v1/databases/app/test-archive", 401, "Authorization"},
+		{"POST", "/v1/databases/app/delete", 401, "Authorization"},
+		{"POST", "/v1/databases/app/backfill", 401, "Authorization"},
+		{"POST", "/v1/once", 401, "Authorization"},
+		{"POST", "/v1/once/end", 401, "Authorization"},
+		{"POST", "/v1/restart-app", 401, "Authorization"},
 	} {
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest(tt.method, tt.path, nil))
