@@ -33,7 +33,7 @@ var optionalInterfaces = map[string][]string{
 func TestNoNewOptionalInterfaces(t *testing.T) {
 	t.Parallel()
 	sources := productSources(t)
-	declared := map[string]bool{} // such as "api.Backend"
+	declared := map[string]bool{} // such as "httpapi.Backend"
 	for dir, files := range sources {
 		for _, spec := range nodesOf[*ast.TypeSpec](files) {
 			if _, ok := spec.Type.(*ast.InterfaceType); ok {

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"time"
 )
@@ -15,14 +14,6 @@ type Accepted struct {
 	Local     bool     `json:"local,omitempty"`  // the named file no longer counts as a stranded tenant, until it changes
 	// Malformed lists the databases whose [Structure] no longer fails a check, unless it gets further damage.
 	Malformed []string `json:"malformed,omitempty"`
-}
-
-func (s *Server) accept(w http.ResponseWriter, r *http.Request) {
-	if s.cfg.Accept == nil {
-		notFound(w, r)
-		return
-	}
-	s.runChange(w, r, func(context.Context) (any, error) { return s.cfg.Accept(r.URL.Query().Get("database")) })
 }
 
 // Accept withdraws the node's warning that a database may have lost commits, after its file was replaced or the host was

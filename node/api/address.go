@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/core/httpwire"
 	"github.com/lsnode/lsnode/internal/sys/atomicfile"
 	"github.com/lsnode/lsnode/internal/sys/ownedfile"
 	"github.com/lsnode/lsnode/internal/sys/textfile"
@@ -132,7 +133,7 @@ const maxSingleTokenFile = 1 << 20
 func ReadToken(path string) (string, error) {
 	body, err := textfile.Read(path, maxSingleTokenFile)
 	if err != nil {
-		return "", fmt.Errorf("read token: %w", hideTokenInPath(path, err))
+		return "", fmt.Errorf("read token: %w", httpwire.HideTokenInPath(path, err))
 	}
 	return parseToken(path, body)
 }
@@ -154,7 +155,7 @@ func LocalToken(dataDir string) (string, error) {
 
 func parseToken(path, body string) (string, error) {
 	var token string
-	for number, line := range tokenLines(body) {
+	for number, line := range httpwire.TokenLines(body) {
 		if token != "" {
 			return "", fmt.Errorf("read token: %s:%d: the file must contain only one token", path, number)
 		}

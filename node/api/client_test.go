@@ -1,96 +1,13 @@
 package api
 
 import (
-	"context"
 	"errors"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/lsnode/lsnode/walstream"
 )
-
-func TestClient(t *testing.T) {
-	var waited string
-	b := &fakeBackend{
-		status: follower(streaming(1.5)),
-		wait: func(_ context.Context, db string, pos walstream.Position) error {
-			waited = db + " " + pos.TXID.String()
-			return nil
-		},
-	}
-	var changed string
-	b.change = func(_ context.Context, what string) error { changed = what; return nil }
-	c, stop := start(t, Config{Backend: b})
-	st, err := c.Status(t.Context())
-	if err != nil || st.Node != "n2" || len(st.Databases) != 1 || st.Databases[0] != streaming(1.5) || st.Archive.State != ArchiveOff {
-		t.Errorf("status %+v, %v", st, err)
-	}
-	if err := c.Ready(t.Context()); err != nil {
-		t.Error(err)
-	}
-	pos := walstream.Position{Epoch: 1, TXID: 2, Checksum: walstream.ChecksumFlag}
-	reached, err := c.Wait(t.Context(), "app", pos.Bookmark(), time.Second)
-	if err != nil || reached != (Reached{pos.Bookmark(), "0000000000000002"}) || waited != "app 0000000000000002" {
-		t.Errorf("wait: %+v, %v, backend saw %q", reached, err, waited)
-	}
-	if switched, err := c.Switchover(t.Context(), "n1", time.Second); err != nil || switched != (Switched{"n1", 3}) || changed != "switchover n1" {
-		t.Errorf("switchover: %+v, %v, backend saw %q", switched, err, changed)
-	}
-	if err := c.Remove(t.Context(), "a&b=c d", time.Second); err != nil || changed != "remove a&b=c d" {
-		t.Errorf("remove: %v, backend saw %q", err, changed)
-	}
-	at := time.Date(2006, 1, 2, 15, 4, 5, 0, time.FixedZone("", 3600))
-	for want, to := range map[string]Point{
-		"rollback app 0000000000000007 0001-01-01T00:00:00Z true": {TXID: 7},
-		"rollback app 0000000000000000 2006-01-02T14:04:05Z true": {Time: at},
-	} {
-		if back, err := c.Rollback(t.Context(), "app", to, true, time.Second); err != nil || back.To != "0000000000000007" || changed != want {
-			t.Errorf("rollback: %+v, %v, backend saw %q", back, err, changed)
-		}
-	}
-	if err := c.Leave(t.Context(), time.Second); err != nil || changed != "leave" {
-		t.Errorf("leave: %v, backend saw %q", err, changed)
-	}
-	if err := stop(); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestClientErrors(t *testing.T) {
-	for _, tt := range []struct {
-		code int
-		is   error
-	}{{410, ErrCommitLost}, {409, ErrRefused}, {504, context.DeadlineExceeded}} {
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			writeError(w, tt.code, "said so")
-		}))
-		c := &Client{Address: srv.Listener.Addr().String()}
-		err := c.Leave(t.Context(), time.Second)
-		if !errors.Is(err, tt.is) || err.Error() != "said so" {
-			t.Errorf("%d: %v", tt.code, err)
-		}
-		srv.Close()
-	}
-	for _, body := range []string{"<html>not found</html>", `{}`, ``} {
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(404)
-			_, _ = w.Write([]byte(body))
-		}))
-		address := srv.Listener.Addr().String()
-		err := (&Client{Address: address}).Leave(t.Context(), time.Second)
-		want := "request to node at " + address + ": unexpected response 404 Not Found; check that this is the HTTP address of an lsnode node"
-		if err == nil || err.Error() != want {
-			t.Errorf("%q: got %v\nwant %s", body, err, want)
-		}
-		srv.Close()
-	}
-}
 
 func TestAddress(t *testing.T) {
 	dir := t.TempDir()
@@ -154,6 +71,34 @@ func TestAddressOfLaterVersion(t *testing.T) {
 		_, err := ReadAddress(dir)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestParseURL(t *testing.T) {
+	for _, tt := range []struct {
+		text, address string
+		secure        bool
+		err           string
+	}{
+		{"n1:7480", "n1:7480", false, ""},
+		{"http://n1:7480", "n1:7480", false, ""},
+		{"https://n1:7480/", "n1:7480", true, ""},
+		{"https://lsnode.example.com", "lsnode.example.com:443", true, ""},
+		{"https://[::]:7480", "127.0.0.1:7480", true, ""},
+		{"https://[::1]", "[::1]:443", true, ""},
+		{"https://", "", false, "expected HOST:PORT or https://HOST:PORT"},
+		{"https://n1:7480/v1/status", "", false, "expected HOST:PORT or https://HOST:PORT"},
+		{"https://user:secret@n1", "", false, "expected HOST:PORT or https://HOST:PORT"},
+		{"ftp://n1", "", false, "expected HOST:PORT"},
+		{"n1", "", false, "expected HOST:PORT"},
+	} {
+		address, secure, err := ParseURL(tt.text)
+		if (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
+			t.Errorf("%s: %v, want %q", tt.text, err, tt.err)
+		}
+		if err == nil && (address != tt.address || secure != tt.secure) {
+			t.Errorf("%s: %s, %t", tt.text, address, secure)
 		}
 	}
 }

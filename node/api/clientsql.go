@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpwire"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/internal/sys/budget"
 	"github.com/lsnode/lsnode/node/api/hrana"
@@ -35,7 +36,7 @@ func (c *Client) OpenSQL(ctx context.Context, call SQLCall) (response io.ReadClo
 	if resp.StatusCode != http.StatusOK {
 		return nil, "", c.readResponse(resp, nil)
 	}
-	return resp.Body, resp.Header.Get(headerBookmark), nil
+	return resp.Body, resp.Header.Get(httpwire.HeaderBookmark), nil
 }
 
 // busyPatience is how long a client retries a large request for which the node has no memory.
@@ -62,12 +63,12 @@ func (c *Client) sendSQL(ctx context.Context, call SQLCall) (*http.Response, err
 }
 
 func (call SQLCall) request() request {
-	h := http.Header{headerCommit: {call.Commit}}
+	h := http.Header{httpwire.HeaderCommit: {call.Commit}}
 	if call.Time > 0 {
-		h.Set(headerTime, call.Time.String())
+		h.Set(httpwire.HeaderTime, call.Time.String())
 	}
 	if call.Bookmark != "" {
-		h.Set(headerBookmark, call.Bookmark)
+		h.Set(httpwire.HeaderBookmark, call.Bookmark)
 	}
 	endpoint := "/v3/pipeline"
 	if call.Cursor {

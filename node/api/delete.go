@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -27,14 +26,8 @@ type KeptFile struct {
 	Path string `json:"path"`
 }
 
-// deleteDatabase unregisters a database and deletes its files.
-func (s *Server) deleteDatabase(w http.ResponseWriter, r *http.Request) {
-	s.runChange(w, r, func(ctx context.Context) (any, error) {
-		return s.cfg.Backend.Delete(ctx, r.PathValue("name"))
-	})
-}
-
-// Delete removes a database from all nodes; see [Maintenance.Delete].
+// Delete unregisters a database and removes it from all nodes. The archive keeps it for the retention period. The node
+// must be the primary, unless [Client.Forward] is set.
 func (c *Client) Delete(ctx context.Context, db string, timeout time.Duration) (Deleted, error) {
 	return postAs[Deleted](ctx, c, databasePath(db, "delete"), timeoutQuery(timeout))
 }

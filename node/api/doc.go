@@ -1,27 +1,10 @@
-// Package api implements the HTTP API of one running node: the endpoints, their response types, and the
-// [Client] that the command line uses.
+// Package api has the [Client] for the HTTP API of one running node, and the types of its requests and responses.
 //
-//	lsnode status ─▶ Client ─┐
-//	load balancer ───────────┼─▶ Server ─▶ Backend (the node)
-//	Prometheus ──────────────┘
+// Reading status needs no token unless the node has read tokens. Requests that change the cluster need the cluster token
+// or one of the node's admin tokens. If the node rejects a request, the client returns an [*Error].
 //
-// Reading status needs no token unless the node has read tokens. Requests that change the cluster need
-// "Authorization: Bearer TOKEN" with the cluster token or one of the node's admin tokens ([Access]). The table
-// in Server.routes lists each endpoint's requirement; a route that specifies none gets the strictest. SQL and
-// the stream of row changes have their own token checks. Load balancer probes never need a token.
-//
-// Errors, including those for unknown paths, have the form {"error":"…"} and a status code that identifies
-// their kind. The SQL endpoints add more fields.
-//
-// Whenever the tokens change, the server rechecks the requests in progress and cancels those whose token is no
-// longer valid. [Access.Recheck] describes the exceptions.
-//
-// With a [Certificate], all endpoints use TLS. The data directory then records the digest of the certificate's
-// public key. Clients on the same host authenticate the node by that digest ([LocalClient]), regardless of the
-// names in the certificate.
-//
-// The package storeurl no cluster state: it queries the [Backend] at the time of each request. It limits the
-// resources that clients can hold: header and body sizes, time, and the number of waiting requests.
+// If the node uses TLS, its data directory records the digest of the certificate's public key. Clients on the same host
+// authenticate the node by that digest ([LocalClient]), regardless of the names in the certificate.
 //
 // A running node records its address in its data directory ([WriteEndpoint]), where the command line finds it
 // ([ReadEndpoint]).

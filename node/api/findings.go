@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"time"
 )
@@ -39,18 +38,4 @@ const (
 // ClusterStatus is like [Client.Status], but Problems also covers the other nodes, which have the given time to respond.
 func (c *Client) ClusterStatus(ctx context.Context, timeout time.Duration) (Status, error) {
 	return getAs[Status](ctx, c, "/v1/status", url.Values{"cluster": {timeout.String()}})
-}
-
-func (s *Server) status(w http.ResponseWriter, r *http.Request) {
-	timeout, err := durationParam(r, "cluster", 0)
-	if err != nil {
-		writeError(w, http.StatusBadRequest, err.Error())
-		return
-	}
-	if timeout == 0 || s.cfg.ClusterStatus == nil {
-		writeJSON(w, http.StatusOK, s.cfg.Backend.Status(r.Context()).normalised())
-	} else if release, ok := s.acquireWaitSlot(w, "check the cluster"); ok {
-		defer release()
-		writeJSON(w, http.StatusOK, s.cfg.ClusterStatus(r.Context(), timeout).normalised())
-	}
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"time"
 )
@@ -88,10 +87,6 @@ type Quarantined struct {
 	Found   time.Time `json:"found"`
 }
 
-func (s *Server) history(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, s.cfg.Backend.History(r.Context()))
-}
-
 // History returns the changes of primary that the node knows of.
 func (c *Client) History(ctx context.Context) (History, error) {
 	return getAs[History](ctx, c, "/v1/history", nil)
@@ -101,14 +96,6 @@ func (c *Client) History(ctx context.Context) (History, error) {
 type Killed struct {
 	Node  string `json:"node"` // name of the killed node
 	Epoch uint64 `json:"epoch"`
-}
-
-func (s *Server) drill(w http.ResponseWriter, r *http.Request) {
-	if kind := r.URL.Query().Get("kind"); kind != "kill" {
-		writeError(w, http.StatusBadRequest, "drill: specify ?kind=kill; for a switchover, use POST /v1/switchover")
-		return
-	}
-	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Drill(ctx) })
 }
 
 // Drill kills the primary's lsnode process to simulate a crash. If the request is sent to the primary

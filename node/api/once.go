@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -86,109 +85,14 @@ type OnceEnd struct {
 	Databases []string
 }
 
-const (
-	// onceHeartbeat is the interval between empty keepalive lines in the responses to POST /v1/once and POST
-	// /v1/restart-app.
-	onceHeartbeat = 5 * time.Second
-	// onceIdleTimeout is how long [Client.Once] and [Client.RestartApp] wait for a line of the response before
-	// they consider the node dead.
-	onceIdleTimeout = 30 * time.Second
-)
-
-// once handles a client's request to run a command, such as a migration, only once in the cluster. The response
-// is a stream of JSON lines with instructions for the client, such as to wait or to run the command. Empty
-// lines are keepalives.
-func (s *Server) once(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
-		Retry: query.Get("retry") == "true", UnderExec: query.Get("exec") == "true", Promote: query.Get("promote") == "true",
-		EveryDeploy: query.Get("every_deploy") == "true", Dir: query.Get("dir"), Portable: query.Get("portable")}
-	if files, err := strconv.Atoi(query.Get("files")); err == nil {
-		req.Checksum, req.Files = true, files
-	}
-	if req.ID == "" || req.Digest == "" {
-		writeError(w, http.StatusBadRequest, "once: specify the release with ?id= and its command with ?command= and ?digest=")
-		return
-	}
-	release, ok := s.acquireWaitSlot(w, "run once")
-	if !ok {
-		return
-	}
-	defer release()
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	steps, ended := make(chan OnceStep), make(chan error, 1)
-	go func() { // the loop below waits for this goroutine
-		ended <- s.cfg.Backend.Once(ctx, req, func(step OnceStep) error {
-			// OnceRun tells the client to start its command, such as a migration. Revoking the client's token
-			// must not abort that command, so stop checking the token from here on. The client still needs a
-			// valid token to report the result.
-			if step.Step == OnceRun && !exempt(ctx) {
-				return ErrRevoked
-			}
-			select {
-			case steps <- step:
-				return nil
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		})
-	}()
-	w.Header().Set("Content-Type", "application/x-ndjson")
-	out := newFlushWriter(w)
-	tick := time.NewTicker(onceHeartbeat)
-	defer tick.Stop()
-	for {
-		var err error
-		select {
-		case step := <-steps:
-			err = out.writeLine(step)
-		case <-tick.C:
-			err = out.send([]byte{'\n'})
-		case runErr := <-ended:
-			if runErr != nil && ctx.Err() == nil && !errors.Is(runErr, ErrRevoked) {
-				// Ignore a write error, which could not be reported to the client.
-				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: runErr.Error()})
-			}
-			return
-		}
-		if err != nil {
-			cancel()
-			<-ended
-			return
-		}
-	}
-}
-
-// writeLine sends a value as a line of JSON.
-func (o flushWriter) writeLine(v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return o.send(append(b, '\n'))
-}
+// onceIdleTimeout is how long [Client.Once] and [Client.RestartApp] wait for a line of the response before
+// they consider the node dead.
+const onceIdleTimeout = 30 * time.Second
 
 // OnceEnded is the response to an [OnceEnd] request.
 type OnceEnded struct {
 	// Bookmarks maps each database's name to its position after the run-once command succeeded.
 	Bookmarks map[string]string `json:"bookmarks"`
-}
-
-func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	attempt, err := strconv.ParseUint(query.Get("attempt"), 10, 64)
-	status, statusErr := strconv.Atoi(query.Get("status"))
-	if err != nil || statusErr != nil {
-		writeError(w, http.StatusBadRequest, "once: specify the finished attempt and its exit status with ?id=, "+
-			"?attempt= and ?status=")
-		return
-	}
-	end := OnceEnd{ID: query.Get("id"), Attempt: attempt, Status: status, Databases: query["db"]}
-	s.runChange(w, r, func(ctx context.Context) (any, error) {
-		bookmarks, err := s.cfg.Backend.EndOnce(ctx, end)
-		return OnceEnded{Bookmarks: bookmarks}, err
-	})
 }
 
 // Once asks the node whether this client should run a command, such as a migration, that must run only once in

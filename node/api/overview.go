@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
-	"slices"
 	"time"
 )
 
@@ -39,16 +37,6 @@ type Restorable struct {
 	From     time.Time `json:"from,omitzero"` // start of the newest period that the archive covers without a gap
 	To       time.Time `json:"to,omitzero"`
 	Error    string    `json:"error,omitempty"` // why the archive could not be inspected
-}
-
-func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
-	o := s.cfg.Backend.Overview(r.Context())
-	o.Status = o.Status.normalised()
-	o.Nodes, o.Restorable = orEmpty(slices.Clone(o.Nodes)), orEmpty(o.Restorable)
-	for i, n := range o.Nodes {
-		o.Nodes[i].Databases, o.Nodes[i].Lag.MS = orEmpty(n.Databases), orEmpty(n.Lag.MS)
-	}
-	writeJSON(w, http.StatusOK, o)
 }
 
 // Overview returns the node's status and the status reported by the other nodes.

@@ -3,11 +3,11 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/core/httpwire"
 )
 
 // Rotate holds the options for rotating the cluster token.
@@ -56,29 +56,6 @@ type Rotation struct {
 	ArchiveError string `json:"archive_error,omitempty"`
 }
 
-// rotateBody is the optional body of a rotation request. It keeps the new token out of the URL.
-type rotateBody struct {
-	Token string `json:"token"`
-}
-
-func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
-	var body rotateBody
-	if err := json.NewDecoder(r.Body).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
-		// Do not include the decoder's error, which may quote the token.
-		writeError(w, http.StatusBadRequest, `token: the body must be empty or JSON of the form {"token":"lsn1-…"}`)
-		return
-	}
-	// The cluster token grants access to every database, which an admin token must not be able to gain.
-	if sum, given := bearer(r); body.Token != "" && !s.authorized(needCluster, sum, given) {
-		writeError(w, http.StatusForbidden, "choosing the new token requires the current cluster token; "+
-			"use that token, or rotate to a random one")
-		return
-	}
-	query := r.URL.Query()
-	want := Rotate{Token: body.Token, Force: query.Get("force") == "true", Cancel: query.Get("cancel") == "true"}
-	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })
-}
-
 // RotateToken replaces the cluster token and returns once every node accepts only the new one, except for
 // the nodes listed in [Rotated].Left. If r.Cancel is set, it cancels the rotation in progress instead.
 func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duration) (Rotated, error) {
@@ -92,7 +69,7 @@ func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duratio
 	var body []byte
 	if r.Token != "" {
 		var err error
-		body, err = json.Marshal(rotateBody{Token: r.Token})
+		body, err = json.Marshal(httpwire.RotateBody{Token: r.Token})
 		if err != nil {
 			return Rotated{}, fmt.Errorf("rotate the cluster's token: %w", err)
 		}

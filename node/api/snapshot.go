@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -15,14 +14,6 @@ type Snapshotted struct {
 	// Initialized lists the URLs of the empty destinations in which [Client.SnapshotToNewDisk] started a new
 	// archive.
 	Initialized []string `json:"initialized,omitempty"`
-}
-
-func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
-	snapshot := s.cfg.Backend.Snapshot
-	if r.URL.Query().Get("new_disk") == "true" {
-		snapshot = s.cfg.Backend.SnapshotToNewDisk
-	}
-	s.runChange(w, r, func(ctx context.Context) (any, error) { return snapshot(ctx, r.PathValue("name")) })
 }
 
 // Snapshot writes a full snapshot of a database to the archive, including everything committed before the

@@ -1,9 +1,6 @@
 package api
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 // Role is a node's role in its cluster.
 type Role string
@@ -380,30 +377,4 @@ type ArchiveDatabase struct {
 	ProvenAt   string `json:"proven_at,omitempty"`
 	TestedTXID string `json:"tested_txid,omitempty"`
 	TestedAt   string `json:"tested_at,omitempty"`
-}
-
-// normalised returns the status with nil lists replaced by empty ones, so that they are not encoded as
-// null. An unset archive or guard state becomes "off".
-func (s Status) normalised() Status {
-	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
-	s.Archive.Databases = orEmpty(s.Archive.Databases)
-	for i, p := range s.Archive.Places {
-		// Replace a nil p.Databases with an empty slice, so that it is not encoded as null. Do not assign
-		// unconditionally. An already normalized status may be shared with other goroutines, and writing to it
-		// would be a data race.
-		if p.Databases == nil {
-			s.Archive.Places[i].Databases = []ArchiveDatabase{}
-		}
-	}
-	s.Archive.State = cmp.Or(s.Archive.State, ArchiveOff)
-	s.Guard.State = cmp.Or(s.Guard.State, GuardOff)
-	return s
-}
-
-// orEmpty replaces a nil slice with an empty one, which JSON encodes as [] instead of null.
-func orEmpty[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/confirm"
+	"github.com/lsnode/lsnode/internal/core/httpwire"
 )
 
 const (
@@ -68,7 +69,7 @@ func (l *syncLink) connect(ctx context.Context, file confirm.File) (Synced, erro
 	defer cancel()
 	query := timeoutQuery(l.timeout)
 	maps.Copy(query, fileQuery(file))
-	resp, err := l.client.sendRequest(connecting, request{method: http.MethodPost, path: l.path, query: query, upgrade: syncProtocol})
+	resp, err := l.client.sendRequest(connecting, request{method: http.MethodPost, path: l.path, query: query, upgrade: httpwire.SyncProtocol})
 	if err != nil {
 		return Synced{}, err
 	}

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -11,10 +10,6 @@ type ArchiveTested struct {
 	Database string `json:"database"`
 	TXID     string `json:"txid"`    // the TXID that the restore reached (the lowest of all archive destinations), 16 hex digits
 	Archive  string `json:"archive"` // URLs of the archive's destinations, separated by commas
-}
-
-func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
-	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.TestArchive(ctx, r.PathValue("name")) })
 }
 
 // TestArchive runs a test restore of a database's newest archived state and discards the output. The node

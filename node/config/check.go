@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/core/certificate"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/cdc/sink"
-	"github.com/lsnode/lsnode/node/api"
 )
 
 // Prepared holds the values that [Config.Prepare] resolves on this host.
@@ -41,8 +42,8 @@ func (c Config) Prepare() (p Prepared, err error) {
 		p.Token, errs[3] = secure.ParseToken(c.Token)
 	}
 	errs = append(errs, c.NATSLogin().Check())
-	_, err = api.LoadTokens(c.HTTPAdminTokenFile, c.HTTPReadTokenFile)
-	_, sqlErr := api.ReadSQLTokens(c.HTTPSQLTokenFile)
+	_, err = httpapi.LoadTokens(c.HTTPAdminTokenFile, c.HTTPReadTokenFile)
+	_, sqlErr := httpapi.ReadSQLTokens(c.HTTPSQLTokenFile)
 	errs = append(errs, err, sqlErr)
 	p.ExecEnv, err = c.PrepareExec()
 	errs = append(errs, err)
@@ -51,8 +52,8 @@ func (c Config) Prepare() (p Prepared, err error) {
 		errs = append(errs, receivers[i].Check())
 	}
 	if c.HTTPCert != "" {
-		files := api.Files{Cert: c.HTTPCert, Key: c.HTTPKey, ClientCA: c.HTTPClientCA}
-		_, err := api.OpenCertificate(files, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
+		files := certificate.Files{Cert: c.HTTPCert, Key: c.HTTPKey, ClientCA: c.HTTPClientCA}
+		_, err := certificate.Open(files, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
 		errs = append(errs, err)
 	}
 	if c.DBDir != "" {

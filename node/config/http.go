@@ -3,7 +3,7 @@ package config
 import (
 	"fmt"
 
-	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 )
 
 // validateHTTP checks the combination of TLS files, the CORS origins and the limits for SQL clients.
@@ -19,7 +19,7 @@ func (c Config) validateHTTP() (errs []error) {
 				c.HTTPClientCA))
 	}
 	for _, origin := range c.HTTPCORSOrigins {
-		if err := api.CheckOrigin(origin); err != nil {
+		if err := httpapi.CheckOrigin(origin); err != nil {
 			errs = append(errs, err)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/durable"
-	"github.com/lsnode/lsnode/node/api"
 )
 
 // NewToken returns the text of a new cluster token.
@@ -39,7 +39,7 @@ func NewHTTPToken() string {
 // EnsureHTTPToken is like [EnsureToken] for an HTTP API token.
 func EnsureHTTPToken(path string) (made bool, err error) {
 	return ensureTokenFile(path, NewHTTPToken(), func() error {
-		_, err := api.ReadTokens(path)
+		_, err := httpapi.ReadTokens(path)
 		return err
 	})
 }
@@ -48,7 +48,7 @@ func EnsureHTTPToken(path string) (made bool, err error) {
 // --http-sql-token-file, and returns it. If the file does not exist, it is created readable only by its
 // owner.
 func AddSQLToken(path string, opens []string) (token string, err error) {
-	if err := api.CheckSQLRules(opens); err != nil {
+	if err := httpapi.CheckSQLRules(opens); err != nil {
 		return "", err
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)

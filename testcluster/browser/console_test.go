@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
@@ -27,10 +28,10 @@ func (r *sqlBackend) Overview(ctx context.Context) api.Overview {
 	return o
 }
 
-func (r *sqlBackend) Do(_ context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+func (r *sqlBackend) Do(_ context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
 	var p hrana.Pipeline
 	if err := json.Unmarshal(q.Pipeline, &p); err != nil {
-		return api.SQLAnswer{}, err
+		return httpapi.SQLAnswer{}, err
 	}
 	sql := *p.Requests[0].Stmt.SQL
 	if q.Write {
@@ -48,7 +49,7 @@ func (r *sqlBackend) Do(_ context.Context, q api.SQLRequest) (api.SQLAnswer, err
 		result = hrana.Result{Type: "error", Error: &hrana.Error{Message: "SQLite error: near: " + sql}}
 	}
 	body, err := json.Marshal(hrana.Answer{Results: []hrana.Result{result}})
-	return api.SQLAnswer{Body: body}, err
+	return httpapi.SQLAnswer{Body: body}, err
 }
 
 // The page renders tables, rows and query results as plain text, and sends only read-only requests.
@@ -60,7 +61,7 @@ func TestPageShowsRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	backend := new(sqlBackend)
-	server := httptest.NewServer(api.New(api.Config{
+	server := httptest.NewServer(httpapi.New(httpapi.Config{
 		Backend: backend, SQL: backend, Page: web.Handler(), Tokens: func() []string { return []string{clusterToken} }, Events: log, Logger: slog.New(slog.DiscardHandler),
 	}).Handler())
 	defer server.CloseClientConnections()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -29,7 +30,7 @@ func TestPageListsDatabasesWithProblemsFirstAndTheRestOnRequest(t *testing.T) {
 	o.Status.Archive.Databases[199].Error = "access denied"
 	backend := new(scripted)
 	backend.overview.Store(o)
-	server := httptest.NewServer(api.New(api.Config{Backend: backend, Page: web.Handler(), Logger: slog.New(slog.DiscardHandler)}).Handler())
+	server := httptest.NewServer(httpapi.New(httpapi.Config{Backend: backend, Page: web.Handler(), Logger: slog.New(slog.DiscardHandler)}).Handler())
 	defer server.Close()
 	s := &fixture{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/web"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -19,7 +20,7 @@ import (
 
 // fakeNode is a backend that reports a fixed status and counts switchover requests.
 type fakeNode struct {
-	api.Backend
+	httpapi.Backend
 	switched atomic.Int64
 }
 
@@ -57,9 +58,9 @@ func TestPageAsksForAToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	access, backend := new(api.Access), new(fakeNode)
-	access.Set(api.Tokens{Read: []string{readToken}})
-	handler := api.New(api.Config{
+	access, backend := new(httpapi.Access), new(fakeNode)
+	access.Set(httpapi.Tokens{Read: []string{readToken}})
+	handler := httpapi.New(httpapi.Config{
 		Backend: backend, Page: web.Handler(), Tokens: func() []string { return []string{clusterToken} }, Access: access, Events: log, Logger: slog.New(slog.DiscardHandler),
 	}).Handler()
 	var leaks, streams, heldStreams atomic.Int64

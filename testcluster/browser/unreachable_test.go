@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/web"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -20,7 +20,7 @@ func TestPanelsAreGrayWhileTheNodeIsUnreachable(t *testing.T) {
 	defer cancel()
 	backend := new(scripted)
 	backend.overview.Store(healthy())
-	node := api.New(api.Config{Backend: backend, Page: web.Handler(), Logger: slog.New(slog.DiscardHandler)}).Handler()
+	node := httpapi.New(httpapi.Config{Backend: backend, Page: web.Handler(), Logger: slog.New(slog.DiscardHandler)}).Handler()
 	var down atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {

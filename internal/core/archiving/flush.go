@@ -49,7 +49,7 @@ func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	return err
 }
 
-// Snapshot implements [api.Backend].
+// Snapshot implements [httpapi.Backend].
 func (a *Archives) Snapshot(ctx context.Context, name string) (api.Snapshotted, error) {
 	var (
 		pos walstream.Position
@@ -80,7 +80,7 @@ const (
 
 // Archived blocks until at least one destination has all commits made to the database before the call,
 // regardless of the archiving interval. It fails unless this node is the primary. It implements
-// [api.Backend.Archived].
+// [httpapi.Backend.Archived].
 func (a *Archives) Archived(ctx context.Context, name string) error {
 	return a.WithArchiver(ctx, "archive", name, func(ctx context.Context, destinations *fanout.Archiver) error {
 		d, pos := a.Databases.Known(name), a.TXLog.Last(name)

@@ -17,7 +17,7 @@ import (
 // emptyCheckTimeout limits how long SnapshotToNewDisk waits to learn whether a destination is empty.
 const emptyCheckTimeout = 15 * time.Second
 
-// SnapshotToNewDisk implements [api.Backend].
+// SnapshotToNewDisk implements [httpapi.Backend].
 func (a *Archives) SnapshotToNewDisk(ctx context.Context, name string) (api.Snapshotted, error) {
 	var initialized []string
 	err := a.WithArchiver(ctx, "initialize a new archive disk for", name, func(ctx context.Context, all *fanout.Archiver) error {

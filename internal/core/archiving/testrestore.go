@@ -82,7 +82,7 @@ func (a *Archives) HandleTestRestore(ctx context.Context, _ string, body []byte)
 	return a.testRestores.Poll(ctx, q), nil
 }
 
-// Test runs a test restore of a database from each destination. It implements [api.Backend.TestArchive].
+// Test runs a test restore of a database from each destination. It implements [httpapi.Backend.TestArchive].
 func (a *Archives) Test(ctx context.Context, name string) (api.ArchiveTested, error) {
 	var proof archiver.Proof
 	err := a.WithArchiver(ctx, "run a test restore of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {

@@ -162,7 +162,7 @@ func (f *Feeds) Status(all []api.Database) {
 	}
 }
 
-// Changes implements [api.Changes].
+// Changes implements [httpapi.Changes].
 func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, send func(api.Change) error) error {
 	k := f.lookup(db)
 	if k == nil && !f.Databases.ClusterDatabases()[db] {

@@ -159,7 +159,7 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	return all
 }
 
-// Backfill implements [api.Changes].
+// Backfill implements [httpapi.Changes].
 func (s *senders) Backfill(ctx context.Context, db, receiver string, tables []string) error {
 	if _, err := s.feeds.Serving(ctx); err != nil {
 		return err

@@ -17,8 +17,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/budget"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
@@ -85,7 +85,7 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	if err != nil {
 		return "", err
 	}
-	answer, err := s.node.SQL(ctx, api.SQLRequest{Database: s.database, Write: true, Archived: archived, Pipeline: pipeline, Visible: timeout})
+	answer, err := s.node.SQL(ctx, httpapi.SQLRequest{Database: s.database, Write: true, Archived: archived, Pipeline: pipeline, Visible: timeout})
 	if err != nil {
 		return "", err
 	}

@@ -20,10 +20,10 @@ import (
 
 	"github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/sql/engine"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/internal/sys/budget"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -37,11 +37,11 @@ type sqlNode struct {
 	lost   atomic.Bool  // If set, every statement is reported as OUTCOME_UNKNOWN.
 }
 
-func (e *sqlNode) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+func (e *sqlNode) SQL(ctx context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
 	e.calls.Add(1)
 	p := new(hrana.Pipeline)
 	if err := json.Unmarshal(q.Pipeline, p); err != nil {
-		return api.SQLAnswer{}, err
+		return httpapi.SQLAnswer{}, err
 	}
 	answer, _, err := e.server.Run(ctx, worker.Task{Path: e.path, Primary: true, Write: q.Write, Limits: worker.Limits{Time: time.Minute}}, p)
 	if e.lost.Load() {
@@ -49,7 +49,7 @@ func (e *sqlNode) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, err
 	}
 	body, merr := json.Marshal(answer)
 	was, is := hrana.IndexText(1)
-	return api.SQLAnswer{Body: bytes.ReplaceAll(body, was, is)}, errors.Join(err, merr)
+	return httpapi.SQLAnswer{Body: bytes.ReplaceAll(body, was, is)}, errors.Join(err, merr)
 }
 
 // simpleConn adds methods without a context parameter to a connection.

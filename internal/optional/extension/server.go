@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
@@ -43,7 +44,7 @@ type Node interface {
 	// be read from the WAL.
 	Committed(ctx context.Context, db string) (walstream.Position, error)
 	// SQL runs a client's SQL request on the local replica or on the primary.
-	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
+	SQL(ctx context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error)
 }
 
 // ErrUnknowable means that the node cannot tell whether a write took effect, and that asking again does not

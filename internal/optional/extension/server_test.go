@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -25,8 +26,8 @@ type stubNode struct{ err error }
 func (m stubNode) Status(context.Context) api.Status {
 	return api.Status{Role: api.RolePrimary, Primary: "n1"}
 }
-func (m stubNode) SQL(context.Context, api.SQLRequest) (api.SQLAnswer, error) {
-	return api.SQLAnswer{}, errors.New("no SQL here")
+func (m stubNode) SQL(context.Context, httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
+	return httpapi.SQLAnswer{}, errors.New("no SQL here")
 }
 func (m stubNode) Archived(context.Context, string) error { return errors.New("no\narchive") }
 func (m stubNode) Wait(_ context.Context, _ string, pos walstream.Position) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -24,7 +25,7 @@ func outcomeUnknown(why error) *hrana.Error {
 //
 // If an earlier wait in the same term covers that position, confirm does not repeat it. A client that polls with
 // writes that change nothing thus causes no fsyncs and no requests to the archive's store.
-func (s *Service) confirm(ctx context.Context, q api.SQLRequest, d *database.Database, begun int64, at walstream.Position) error {
+func (s *Service) confirm(ctx context.Context, q httpapi.SQLRequest, d *database.Database, begun int64, at walstream.Position) error {
 	if q.NoWait {
 		return nil
 	}
@@ -59,7 +60,7 @@ const (
 //
 // That question is skipped when the commit's position is unknown. It is also skipped when the client required
 // archiving, because a surviving commit is not necessarily archived.
-func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
+func (s *Service) awaitDurable(ctx context.Context, q httpapi.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	err := out.confirm(waiting)

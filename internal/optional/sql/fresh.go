@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/fate"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -42,7 +42,7 @@ func positionOf(b hrana.Baton) (at walstream.Position) {
 //
 // A client without write permission is tied to a node only by state that it would lose by moving, such as stored
 // SQL or temporary tables, so it waits longer.
-func (s *Service) mayContinue(ctx context.Context, q api.SQLRequest, txid uint64, open bool) bool {
+func (s *Service) mayContinue(ctx context.Context, q httpapi.SQLRequest, txid uint64, open bool) bool {
 	timeout := catchUpTimeout
 	if !q.Write {
 		timeout = primaryTimeout
@@ -53,7 +53,7 @@ func (s *Service) mayContinue(ctx context.Context, q api.SQLRequest, txid uint64
 // caughtUp waits for the local replica to have every commit that the client has seen, and reports whether it does.
 // The replica must reach both q.Seen and txid, where zero means no requirement. Unlike the plain transaction ID,
 // q.Seen also includes an epoch and a checksum.
-func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64, timeout time.Duration) bool {
+func (s *Service) caughtUp(ctx context.Context, q httpapi.SQLRequest, txid uint64, timeout time.Duration) bool {
 	d := s.Databases.Known(q.Database)
 	if d == nil {
 		return false
@@ -84,7 +84,7 @@ func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64, t
 // awaitVisible waits until the local replica has applied a write that this node is about to acknowledge. The write
 // has already succeeded, so a timeout is no error. The node remembers the write for later reads, because many clients
 // send neither a bookmark nor a baton.
-func (s *Service) awaitVisible(ctx context.Context, q api.SQLRequest, at walstream.Position) {
+func (s *Service) awaitVisible(ctx context.Context, q httpapi.SQLRequest, at walstream.Position) {
 	if at.IsZero() {
 		return
 	}

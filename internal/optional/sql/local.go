@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
@@ -45,7 +46,7 @@ func (s *Service) termActive(t *role.Session) bool {
 //
 // It returns errRefused if the request had no effect and the caller should try another node. For example, the
 // worker may be unavailable, the request may need the primary, or a follower may lack the database.
-func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) runLocal(ctx context.Context, q httpapi.SQLRequest, open bool) (*outcome, error) {
 	s.awaitGuard(ctx)
 	out, err := s.runInWorker(ctx, q, open)
 	if err == nil && out.confirm != nil && out.at.IsZero() && !q.NoWait {
@@ -78,7 +79,7 @@ func (s *Service) locate(ctx context.Context, name string, out *outcome) {
 
 // runInWorker is like [Service.runLocal], but may leave the position of a commit unknown. A switchover waits for it,
 // so it must not wait for the switchover.
-func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) runInWorker(ctx context.Context, q httpapi.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
 		return nil, &api.SQLError{Status: http.StatusNotFound, Code: "NO_DATABASE",
@@ -131,7 +132,7 @@ func (s *Service) runInWorker(ctx context.Context, q api.SQLRequest, open bool) 
 
 // readPosition returns a position that includes the commits that a finished request has read. On the primary, those may
 // not be captured yet, also during a switchover. If capture is stalled, the read is served with the older position.
-func (s *Service) readPosition(d *database.Database, q api.SQLRequest, response []byte) walstream.Position {
+func (s *Service) readPosition(d *database.Database, q httpapi.SQLRequest, response []byte) walstream.Position {
 	// An open transaction may hold the write lock, so waiting would delay all writers. Its stream stays on this node
 	// until the request that ends it, which waits instead.
 	if term := s.Session(); term != nil && !(q.Write && q.Form == hrana.FormPipeline && inWritableTransaction(response)) {

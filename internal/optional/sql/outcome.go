@@ -9,8 +9,8 @@ import (
 	"io"
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -42,8 +42,8 @@ func (o *outcome) discard() {
 // field with its TXID. If the position is unknown, the baton gets the position seen instead.
 //
 // A large response of known length is streamed if the caller allows that, and is otherwise read into memory.
-func (o *outcome) answer(stream bool, seen walstream.Position) (api.SQLAnswer, error) {
-	a, at := api.SQLAnswer{At: o.at}, cmp.Or(o.at, seen)
+func (o *outcome) answer(stream bool, seen walstream.Position) (httpapi.SQLAnswer, error) {
+	a, at := httpapi.SQLAnswer{At: o.at}, cmp.Or(o.at, seen)
 	was, is := hrana.IndexText(uint64(o.at.TXID))
 	body := o.body
 	switch {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/internal/sys/budget"
@@ -293,7 +294,7 @@ func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
 }
 
 // query encodes q as URL parameters, with a new random request number. requestOf decodes them.
-func query(q api.SQLRequest, open bool) url.Values {
+func query(q httpapi.SQLRequest, open bool) url.Values {
 	return url.Values{
 		"db": {q.Database}, "write": {strconv.FormatBool(q.Write)}, "archived": {strconv.FormatBool(q.Archived)},
 		"nowait": {strconv.FormatBool(q.NoWait)}, "form": {string(q.Form)}, "time": {q.Time.String()},
@@ -301,10 +302,10 @@ func query(q api.SQLRequest, open bool) url.Values {
 	}
 }
 
-func requestOf(v url.Values, body []byte) api.SQLRequest {
+func requestOf(v url.Values, body []byte) httpapi.SQLRequest {
 	is := func(name string) bool { return v.Get(name) == "true" }
 	took, _ := time.ParseDuration(v.Get("time")) // another node formatted this duration, so it is valid
-	q := api.SQLRequest{Database: v.Get("db"), Write: is("write"), Archived: is("archived"), NoWait: is("nowait"),
+	q := httpapi.SQLRequest{Database: v.Get("db"), Write: is("write"), Archived: is("archived"), NoWait: is("nowait"),
 		Form: hrana.Form(v.Get("form")), Time: took, Pipeline: body}
 	if seen := v.Get("seen"); seen != "" {
 		q.Seen, _ = walstream.ParseBookmark(seen) // likewise
@@ -314,7 +315,7 @@ func requestOf(v url.Values, body []byte) api.SQLRequest {
 
 // forward runs a request on another node. If the connection breaks, it asks that node for the outcome
 // instead of resending the request.
-func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) forward(ctx context.Context, node string, q httpapi.SQLRequest, open bool) (*outcome, error) {
 	v, sent := query(q, open), time.Now()
 	if !q.Seen.IsZero() && node != s.Primary() { // A follower must catch up before it runs the request.
 		v.Set("seen", q.Seen.Bookmark())

@@ -14,9 +14,9 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/sys/listener"
-	"github.com/lsnode/lsnode/node/api"
 )
 
 // requestCancel sends /cancel for a request number, and returns the status of the response.
@@ -127,7 +127,7 @@ func TestForwardTrustsOnlyAPromptRefusal(t *testing.T) {
 			// A node always counts itself as alive, so the follower borrows the primary's ID.
 			follower := &Service{transport: transport,
 				Roles: &role.Roles{Cluster: &cluster.Cluster{Member: member.New(member.Config{Logger: logger}, "n1", "c")}}}
-			_, err := follower.forward(t.Context(), "n1", api.SQLRequest{Write: true}, false)
+			_, err := follower.forward(t.Context(), "n1", httpapi.SQLRequest{Write: true}, false)
 			if err == nil || errors.Is(err, errRefused) != wantRepeat {
 				t.Errorf("with a connection after %s, forward() = %v; want a repeatable refusal: %t", connect, err, wantRepeat)
 			}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
-	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -36,7 +36,7 @@ func TestEarlierSyncConfirmsOnlyCommitsThatItCovers(t *testing.T) {
 			d.LastSync.Store(&synced)
 			d.Handover.ClosedAt.Store(c.closedAt)
 			s := &Service{host: deposedHost{}}
-			if err := s.confirm(t.Context(), api.SQLRequest{}, d, begun, c.at); !errors.Is(err, c.want) {
+			if err := s.confirm(t.Context(), httpapi.SQLRequest{}, d, begun, c.at); !errors.Is(err, c.want) {
 				t.Errorf("confirm() = %v, want %v", err, c.want)
 			}
 		})

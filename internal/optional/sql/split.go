@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
@@ -45,14 +46,14 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 }
 
 // doFunc runs a request, like [Service.Do].
-type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
+type doFunc func(context.Context, httpapi.SQLRequest) (httpapi.SQLAnswer, error)
 
 // doInParts runs a client's list of SQL requests that was split after a COMMIT or ROLLBACK. The first part can
 // finish a read-only transaction on a follower, and the second can write on the primary. Both parts use one
 // session, and their results are joined into one streamed response.
 //
 // The second part starts without waiting for the client to read the first part's results.
-func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
+func doInParts(ctx context.Context, do doFunc, q httpapi.SQLRequest, first, second rawPipeline) (none httpapi.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(first); err != nil {
 		return none, badRequest(err)
 	}
@@ -89,7 +90,7 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 // doSecond runs the second part of a list of SQL requests that [doInParts] has split. If a node rejects this
 // part, doSecond returns a response that marks each of its requests as failed. Returning an error would wrongly
 // suggest that the first part had not run either.
-func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeline) (a api.SQLAnswer, err error) {
+func doSecond(ctx context.Context, do doFunc, q httpapi.SQLRequest, second rawPipeline) (a httpapi.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(second); err != nil {
 		return a, err
 	}
@@ -122,7 +123,7 @@ const resultsEnd = "]}"
 
 // openResults reads a JSON response up to the first "[", which opens the results array. That array is the last
 // field, and no earlier field contains a bracket. On error, openResults closes the response.
-func openResults(a api.SQLAnswer) (*resultStream, error) {
+func openResults(a httpapi.SQLAnswer) (*resultStream, error) {
 	body := a.Rows
 	if body == nil {
 		body = io.NopCloser(bytes.NewReader(a.Body))

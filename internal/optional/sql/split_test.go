@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
@@ -43,18 +44,18 @@ func TestSplitAfterTransaction(t *testing.T) {
 func TestDoInParts(t *testing.T) {
 	long := strings.Repeat("]}", 10000)
 	for _, rejected := range []bool{false, true} {
-		do := func(_ context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+		do := func(_ context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
 			switch {
 			case bytes.Contains(q.Pipeline, []byte(`"baton":"first"`)):
 				text := `{"baton":"second","base_url":null,"results":[{"type":"` + long + `"},{"type":"ok"}]}`
-				return api.SQLAnswer{Rows: io.NopCloser(iotest.OneByteReader(strings.NewReader(text))), Continued: "first"}, nil
+				return httpapi.SQLAnswer{Rows: io.NopCloser(iotest.OneByteReader(strings.NewReader(text))), Continued: "first"}, nil
 			case rejected || !bytes.Contains(q.Pipeline, []byte(`"baton":"second"`)):
-				return api.SQLAnswer{}, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary}
+				return httpapi.SQLAnswer{}, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary}
 			}
-			return api.SQLAnswer{Body: []byte(`{"baton":"third","base_url":null,"results":[{"type":"ok"}]}`)}, nil
+			return httpapi.SQLAnswer{Body: []byte(`{"baton":"third","base_url":null,"results":[{"type":"ok"}]}`)}, nil
 		}
 		first, second, _ := splitAfterTransaction(pipelineOf("SELECT 1", "COMMIT", "DELETE FROM t"))
-		a, err := doInParts(t.Context(), do, api.SQLRequest{}, first, second)
+		a, err := doInParts(t.Context(), do, httpapi.SQLRequest{}, first, second)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/sql/fastjson"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
@@ -78,7 +79,7 @@ type Service struct {
 	retained     retained                // finished requests in peerRequests; guarded by mu
 }
 
-var _ api.SQL = (*Service)(nil)
+var _ httpapi.SQL = (*Service)(nil)
 
 // errRefused means that a request had no effect and may be retried on another node.
 var errRefused = errors.New("the request was not run")
@@ -123,8 +124,8 @@ var results = []string{resultRead, resultWritten, resultRefused, resultLost, res
 func (s *Service) count(result string) { s.counters[result].Inc() }
 
 // Do runs a client's SQL request on the local replica or on the primary, and waits until any commit is as
-// durable as requested. It implements [api.SQL].
-func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err error) {
+// durable as requested. It implements [httpapi.SQL].
+func (s *Service) Do(ctx context.Context, q httpapi.SQLRequest) (none httpapi.SQLAnswer, err error) {
 	if q.Form != hrana.FormPipeline {
 		claim := &budget.Claim{Budget: s.Bodies, Urgent: true} // the original has already been admitted
 		defer claim.Release()
@@ -149,13 +150,13 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 // doPart is like [Service.Do], but never splits its list of SQL requests. Each list runs on a single node. Do
 // may therefore split a list, to finish a read-only transaction on a follower and run later writes on the
 // primary. doPart runs one such part.
-func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+func (s *Service) doPart(ctx context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
 	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
 }
 
 // do sends one pipeline (a client's list of SQL requests) to a suitable node, waits until any commit is
 // durable, and builds the response.
-func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Summary) (none api.SQLAnswer, err error) {
+func (s *Service) do(ctx context.Context, q httpapi.SQLRequest, summary fastjson.Summary) (none httpapi.SQLAnswer, err error) {
 	baton := hrana.ParseBaton(summary.Baton)
 	q.Seen = later(q.Seen, positionOf(baton))
 	out, err := s.route(ctx, q, summary, baton)
@@ -186,7 +187,7 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 
 // toPipeline converts a request body from its wire format, such as a cursor request, to a JSON
 // [hrana.Pipeline].
-func (s *Service) toPipeline(ctx context.Context, q api.SQLRequest, claim *budget.Claim) ([]byte, error) {
+func (s *Service) toPipeline(ctx context.Context, q httpapi.SQLRequest, claim *budget.Claim) ([]byte, error) {
 	if err := s.CheckSize(q.Pipeline); err != nil {
 		return nil, err
 	}
@@ -215,7 +216,7 @@ func badRequest(err error) error {
 }
 
 // fail returns a response in which every request of q's pipeline failed with e.
-func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
+func (s *Service) fail(q httpapi.SQLRequest, e *hrana.Error) (none httpapi.SQLAnswer, err error) {
 	p, err := hrana.FormPipeline.Read(q.Pipeline)
 	// The caller assumed that the request may have run, so e reports a lost commit or an unknown outcome. But
 	// the request turns out to be malformed and cannot have run. Report a bad request instead of e.
@@ -226,7 +227,7 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 	s.count(map[bool]string{true: resultUnknown, false: resultLost}[e.Code == hrana.OutcomeUnknown])
 	failed := p.Failed(e)
 	body, err := q.Form.Write(&failed, nil)
-	return api.SQLAnswer{Body: body}, err
+	return httpapi.SQLAnswer{Body: body}, err
 }
 
 // route picks a node and runs the request there. After an error other than [api.SQLError], the request may or
@@ -237,7 +238,7 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 // if this replica has the commits that the client has seen, and every write that this node has acknowledged.
 //
 // If the chosen node refuses the request, route keeps trying the current primary.
-func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary, baton hrana.Baton) (*outcome, error) {
+func (s *Service) route(ctx context.Context, q httpapi.SQLRequest, p fastjson.Summary, baton hrana.Baton) (*outcome, error) {
 	self := s.Cluster.Self()
 	run := func(node string) (*outcome, error) {
 		if node == self {

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// accept implements [api.Config].Accept.
+// accept implements [httpapi.Config].Accept.
 func (n *Node) accept(name string) (api.Accepted, error) {
 	result := api.Accepted{Databases: []string{}}
 	if name != "" { // A stranded file may be a real tenant, so the operator must name it.

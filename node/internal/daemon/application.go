@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// RestartApp implements [api.Backend].
+// RestartApp implements [httpapi.Backend].
 func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
 	return rollout.Run(ctx, n.deployer, n.cfg.Name, req, report)
 }

@@ -6,22 +6,22 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Snapshot implements [api.Backend].
+// Snapshot implements [httpapi.Backend].
 func (n *Node) Snapshot(ctx context.Context, name string) (api.Snapshotted, error) {
 	return n.archives().Snapshot(ctx, name)
 }
 
-// SnapshotToNewDisk implements [api.Backend].
+// SnapshotToNewDisk implements [httpapi.Backend].
 func (n *Node) SnapshotToNewDisk(ctx context.Context, name string) (api.Snapshotted, error) {
 	return n.archives().SnapshotToNewDisk(ctx, name)
 }
 
-// Archived implements [api.Backend].
+// Archived implements [httpapi.Backend].
 func (n *Node) Archived(ctx context.Context, name string) error {
 	return n.archives().Archived(ctx, name)
 }
 
-// TestArchive implements [api.Backend].
+// TestArchive implements [httpapi.Backend].
 func (n *Node) TestArchive(ctx context.Context, name string) (api.ArchiveTested, error) {
 	return n.archives().Test(ctx, name)
 }

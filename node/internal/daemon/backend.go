@@ -13,13 +13,14 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/health"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Status implements [api.Backend]. It only gathers facts, and leaves the verdict to [status.Assess].
+// Status implements [httpapi.Backend]. It only gathers facts, and leaves the verdict to [status.Assess].
 func (n *Node) Status(context.Context) api.Status {
 	s := n.cluster.State()
 	report := api.Status{
@@ -79,7 +80,7 @@ func (n *Node) Status(context.Context) api.Status {
 	})
 }
 
-// Ready implements [api.Backend].
+// Ready implements [httpapi.Backend].
 func (n *Node) Ready() error {
 	return n.ready(n.conditions())
 }
@@ -191,7 +192,7 @@ func (n *Node) requiredDatabases() map[string]bool {
 	return required
 }
 
-// Remove implements [api.Backend].
+// Remove implements [httpapi.Backend].
 func (n *Node) Remove(ctx context.Context, node string) error {
 	return toAPIError(n.cluster.Remove(ctx, node))
 }
@@ -219,39 +220,39 @@ type classifiedError struct{ err, class error }
 func (e classifiedError) Error() string   { return e.err.Error() }
 func (e classifiedError) Unwrap() []error { return []error{e.class, e.err} }
 
-var _ api.Backend = (*Node)(nil)
+var _ httpapi.Backend = (*Node)(nil)
 
-// Verify implements [api.Backend].
+// Verify implements [httpapi.Backend].
 func (n *Node) Verify(ctx context.Context, name string, deep bool) (api.Verified, error) {
 	return n.verifier.Verify(ctx, name, deep)
 }
 
-// Rollback implements [api.Backend].
+// Rollback implements [httpapi.Backend].
 func (n *Node) Rollback(ctx context.Context, name string, to api.Point, preview bool) (api.RolledBack, error) {
 	return n.archives().RollBack(ctx, name, to, preview, n.Sync)
 }
 
-// Drill implements [api.Backend].
+// Drill implements [httpapi.Backend].
 func (n *Node) Drill(ctx context.Context) (api.Killed, error) {
 	return replication.NewDriller(n.roles, n.CaughtUp).Run(ctx)
 }
 
-// Sync implements [api.Backend].
+// Sync implements [httpapi.Backend].
 func (n *Node) Sync(ctx context.Context, name string) (api.Synced, error) {
 	return n.confirmer.Sync(ctx, name)
 }
 
-// Wait implements [api.Backend].
+// Wait implements [httpapi.Backend].
 func (n *Node) Wait(ctx context.Context, name string, pos walstream.Position) error {
 	return n.roles.WaitVisible(ctx, name, pos)
 }
 
-// Overview implements [api.Backend].
+// Overview implements [httpapi.Backend].
 func (n *Node) Overview(ctx context.Context) api.Overview { return n.overviews.Overview(ctx) }
 
-var _ api.Changes = (*Node)(nil)
+var _ httpapi.Changes = (*Node)(nil)
 
-// Changes implements [api.Changes].
+// Changes implements [httpapi.Changes].
 func (n *Node) Changes(ctx context.Context, db, since string, tables []string, send func(api.Change) error) error {
 	return n.feeds.Changes(ctx, db, since, tables, send)
 }

@@ -17,7 +17,7 @@ import (
 // httpBackend is the node as its HTTP API uses it.
 type httpBackend struct{ *Node }
 
-// Sync implements [api.Backend]. Its error is a [*confirm.Failure]. If the request names the file of another database,
+// Sync implements [httpapi.Backend]. Its error is a [*confirm.Failure]. If the request names the file of another database,
 // Sync applies to that database instead.
 func (b httpBackend) Sync(ctx context.Context, name string) (api.Synced, error) {
 	name = b.databaseOf(confirm.FileOf(ctx), name)

@@ -31,7 +31,7 @@ const (
 	markTimeout = 5 * time.Second
 )
 
-// Delete implements [api.Maintenance].
+// Delete implements [httpapi.Maintenance].
 //
 // It unregisters the database first, so that its last position is final when the deletion records it. After a crash
 // between the two steps, the database is merely unregistered, and the request can be repeated.

@@ -10,6 +10,8 @@ import (
 	"net"
 	"sync"
 
+	"github.com/lsnode/lsnode/internal/core/certificate"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/network"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
@@ -21,12 +23,12 @@ type httpEndpoints struct {
 	Config  *config.Config  // must be set before any method is called
 	Logger  *slog.Logger    // must be set before any method is called
 	Network network.Network // must be set before any method is called
-	Access  api.Access
+	Access  httpapi.Access
 
 	// anyPort holds the HTTP listener from startup until serving begins, if the configured port is 0. Listening
 	// that early lets the node learn its actual port and advertise it.
 	anyPort net.Listener
-	cert    *api.Certificate // nil for plain HTTP
+	cert    *certificate.Certificate // nil for plain HTTP
 
 	mu sync.Mutex
 	// published tells local clients how to reach the API. It is written to the data directory once its Address
@@ -52,8 +54,8 @@ func (h *httpEndpoints) open() error {
 			return err
 		}
 	}
-	files := api.Files{Cert: h.Config.HTTPCert, Key: h.Config.HTTPKey, ClientCA: h.Config.HTTPClientCA}
-	h.cert, err = api.OpenCertificate(files, local, func(pin string) error {
+	files := certificate.Files{Cert: h.Config.HTTPCert, Key: h.Config.HTTPKey, ClientCA: h.Config.HTTPClientCA}
+	h.cert, err = certificate.Open(files, local, func(pin string) error {
 		return h.publish(func(e *api.Endpoint) { e.Pin = pin })
 	}, h.Logger)
 	return err
@@ -84,11 +86,11 @@ func tokenFilesOf(c config.Config) httpTokenFiles {
 
 // loadTokens replaces the accepted tokens with those in files. On error nothing changes.
 func (h *httpEndpoints) loadTokens(files httpTokenFiles) error {
-	tokens, err := api.LoadTokens(files.Admin, files.Read)
+	tokens, err := httpapi.LoadTokens(files.Admin, files.Read)
 	if err != nil {
 		return err
 	}
-	if tokens.SQL, err = api.ReadSQLTokens(files.SQL); err != nil {
+	if tokens.SQL, err = httpapi.ReadSQLTokens(files.SQL); err != nil {
 		return err
 	}
 	if err := h.publish(func(e *api.Endpoint) { e.Closed = len(tokens.Read) > 0 }); err != nil {

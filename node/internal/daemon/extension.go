@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/extension"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
@@ -44,7 +45,7 @@ func (n *Node) Confirm(ctx context.Context, name string, begun int64) (_ string,
 }
 
 // SQL implements [extension.Node].
-func (n *Node) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+func (n *Node) SQL(ctx context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
 	return n.sql.Do(ctx, q)
 }
 

@@ -15,7 +15,7 @@ import (
 // hour.
 const forwardProtocol = "lsnode-forward/1"
 
-// dialPrimary implements [api.Config.DialPrimary].
+// dialPrimary implements [httpapi.Config.DialPrimary].
 func (n *Node) dialPrimary(ctx context.Context) (net.Conn, error) {
 	primary := n.roles.Primary()
 	switch primary {

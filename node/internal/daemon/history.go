@@ -134,7 +134,7 @@ func (n *Node) reportQuarantined(ctx context.Context) error {
 // reportTimeout limits one attempt to report a quarantine entry to the cluster.
 const reportTimeout = 5 * time.Second
 
-// History implements [api.Backend].
+// History implements [httpapi.Backend].
 func (n *Node) History(context.Context) api.History {
 	s, h := n.cluster.State(), api.History{Failovers: []api.Failover{}}
 	for _, f := range s.Failovers {

@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Leave implements [api.Backend]. It refuses while a tenant may be on this node alone.
+// Leave implements [httpapi.Backend]. It refuses while a tenant may be on this node alone.
 func (n *Node) Leave(ctx context.Context) error {
 	// Signups continue until the handover, so a primary can only check afterwards.
 	return toAPIError(n.cluster.LeaveIf(ctx, func() error {

@@ -16,10 +16,10 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Pause implements [api.Maintenance].
+// Pause implements [httpapi.Maintenance].
 func (n *Node) Pause(ctx context.Context) error { return toAPIError(n.cluster.Pause(ctx)) }
 
-// Resume implements [api.Maintenance].
+// Resume implements [httpapi.Maintenance].
 func (n *Node) Resume(ctx context.Context) error { return toAPIError(n.cluster.Resume(ctx)) }
 
 // pauseStatus returns who paused failover and when, or nil if failover is not paused.
@@ -31,7 +31,7 @@ func (n *Node) pauseStatus() *api.Pause {
 	return &api.Pause{Since: p.Since.Format(time.RFC3339), By: p.By}
 }
 
-// Register implements [api.Maintenance].
+// Register implements [httpapi.Maintenance].
 func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	r, err := n.roles.Serving(ctx)
 	if err != nil {
@@ -159,7 +159,7 @@ func (n *Node) unregister(ctx context.Context, name string) error {
 	return nil
 }
 
-// Reseed implements [api.Maintenance].
+// Reseed implements [httpapi.Maintenance].
 func (n *Node) Reseed(ctx context.Context, node string) error {
 	m, ok := n.cluster.State().Find(node)
 	if !ok {

@@ -31,7 +31,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// Node is a running lsnode instance. It implements [cluster.Data] and [api.Backend].
+// Node is a running lsnode instance. It implements [cluster.Data] and [httpapi.Backend].
 type Node struct {
 	cfg        Config
 	log        *slog.Logger

@@ -24,7 +24,7 @@ type onceHost struct{ *Node }
 
 var _ once.Host = onceHost{}
 
-// Once implements [api.Backend].
+// Once implements [httpapi.Backend].
 func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep) error) error {
 	if req.UnderExec = req.UnderExec && n.cfg.HasApplication(); !req.UnderExec {
 		return once.Run(ctx, onceHost{n}, req, report)
@@ -49,7 +49,7 @@ func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep)
 	})
 }
 
-// EndOnce implements [api.Backend].
+// EndOnce implements [httpapi.Backend].
 func (n *Node) EndOnce(ctx context.Context, e api.OnceEnd) (map[string]string, error) {
 	bookmarks, err := once.End(ctx, onceHost{n}, e)
 	t, _ := n.cluster.State().Task(e.ID)

@@ -17,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/optional/extension/native"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
@@ -203,7 +204,7 @@ func TestSyncedRequestWaitsForUncapturedCommit(t *testing.T) {
 }
 
 // executeSQL runs one statement on the database app with write permission.
-func executeSQL(ctx context.Context, t *testing.T, n *Node, q api.SQLRequest, statement string) api.SQLAnswer {
+func executeSQL(ctx context.Context, t *testing.T, n *Node, q httpapi.SQLRequest, statement string) httpapi.SQLAnswer {
 	t.Helper()
 	pipeline, err := json.Marshal(hrana.Pipeline{Requests: []hrana.Request{{Type: "execute", Stmt: &hrana.Stmt{SQL: &statement}}}})
 	testenv.Must(t, err)
@@ -222,7 +223,7 @@ func TestSQLRetryWaitsOnceForItsLevel(t *testing.T) {
 	r := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
 		Archive: "file://" + store, Worker: []string{os.Args[0], workerArgument}})
 	r.waitFor("a term as primary", func() bool { return r.state("app") == api.StatePrimary })
-	insert := func(id string, q api.SQLRequest, timeout time.Duration, want string) {
+	insert := func(id string, q httpapi.SQLRequest, timeout time.Duration, want string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
@@ -232,7 +233,7 @@ func TestSQLRetryWaitsOnceForItsLevel(t *testing.T) {
 		}
 	}
 	const ok = `"type":"ok"`
-	majority, archive := api.SQLRequest{}, api.SQLRequest{Archived: true}
+	majority, archive := httpapi.SQLRequest{}, httpapi.SQLRequest{Archived: true}
 	insert("1", archive, dbtest.Soon, ok)
 	d := r.node.Load().databases.Known("app")
 	synced := d.LastSync.Load()
@@ -243,7 +244,7 @@ func TestSQLRetryWaitsOnceForItsLevel(t *testing.T) {
 		t.Error("a confirmed position was synced again")
 	}
 
-	insert("2", api.SQLRequest{NoWait: true}, dbtest.Soon, ok)
+	insert("2", httpapi.SQLRequest{NoWait: true}, dbtest.Soon, ok)
 	insert("2", majority, dbtest.Soon, ok)
 	if !d.LogSynced(synced.Epoch) {
 		t.Error("the retry did not sync its first attempt")
@@ -304,7 +305,7 @@ func TestSQLReadWaitsForCapture(t *testing.T) {
 	for range 10 {
 		dbtest.WantOutput(t, application.Run("REPLACE INTO t(rowid, a) VALUES(1, randomblob(2000000));"), "")
 		began := time.Now()
-		read := executeSQL(t.Context(), t, n, api.SQLRequest{}, "SELECT count(*) FROM t")
+		read := executeSQL(t.Context(), t, n, httpapi.SQLRequest{}, "SELECT count(*) FROM t")
 		if time.Since(began) >= time.Second {
 			t.Log("the machine has stalled, so bookmarks may be older")
 			return

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// RotateToken implements [api.Maintenance].
+// RotateToken implements [httpapi.Maintenance].
 func (n *Node) RotateToken(ctx context.Context, r api.Rotate) (api.Rotated, error) {
 	if r.Cancel {
 		if err := n.cluster.Keys.CancelRotation(ctx); err != nil {
@@ -71,7 +71,7 @@ func (n *Node) tokenStatus() api.Token {
 }
 
 // tokensChanged passes the new cluster tokens to the NATS replication stream, and rechecks the tokens of the
-// HTTP requests in progress; see [api.Access.Recheck].
+// HTTP requests in progress; see [httpapi.Access.Recheck].
 func (n *Node) tokensChanged(tokens []secure.Token) {
 	n.stream.SetTokens(tokens)
 	n.http.Access.Recheck()

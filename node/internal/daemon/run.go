@@ -23,6 +23,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/stray"
 	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/internal/core/firststart"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication"
 	"github.com/lsnode/lsnode/internal/core/replication/initial"
 	"github.com/lsnode/lsnode/internal/core/replication/quorum"
@@ -42,7 +43,6 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/network"
 	"github.com/lsnode/lsnode/internal/sys/retained"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
-	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/connectivity"
 	"github.com/lsnode/lsnode/node/internal/handover"
 	"github.com/lsnode/lsnode/node/internal/status"
@@ -394,7 +394,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	}
 	n.deployer.Handle()
 	n.tasks = once.OpenLocal(n.cfg.DataDir, n.cluster.ID(), n.log)
-	server := api.New(api.Config{Backend: httpBackend{n}, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
+	server := httpapi.New(httpapi.Config{Backend: httpBackend{n}, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log, Accept: n.accept, OnPrimary: n.app.Commands.Serve,
 		ClusterStatus: n.overviews.ClusterStatus, Health: n.replicaHealth, CheckSQLSize: n.sql.CheckSize, SQLBudget: n.sql.Bodies,
 		HostNames: []string{n.cfg.HTTP, n.cfg.Advertise}, MetricsNameTenants: n.cfg.DBDir != "",

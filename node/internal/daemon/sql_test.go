@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -28,7 +29,7 @@ func TestSQLReadsOwnWritesOnStalledFollower(t *testing.T) {
 		t.Helper()
 		pipeline, err := json.Marshal(hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "execute", Stmt: &hrana.Stmt{SQL: &statement}}}})
 		testenv.Must(t, err)
-		a, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true, Pipeline: pipeline, Visible: time.Millisecond})
+		a, err := n.SQL(t.Context(), httpapi.SQLRequest{Database: "app", Write: true, Pipeline: pipeline, Visible: time.Millisecond})
 		var response struct{ Baton string }
 		testenv.Must(t, errors.Join(err, json.Unmarshal(a.Body, &response)))
 		if !strings.Contains(string(a.Body), want) {
@@ -72,9 +73,9 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 	gate := filepath.Join(t.TempDir(), "gate")
 	testenv.Must(t, syscall.Mkfifo(gate, 0o600))
 	n, path := startSQLPrimary(t, "read _ <'"+gate+"'")
-	answered := make(chan api.SQLAnswer, 1)
+	answered := make(chan httpapi.SQLAnswer, 1)
 	go func() {
-		a, err := n.SQL(t.Context(), api.SQLRequest{Database: "app",
+		a, err := n.SQL(t.Context(), httpapi.SQLRequest{Database: "app",
 			Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t"}}]}`)})
 		if err != nil {
 			t.Error(err)
@@ -98,10 +99,10 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 // rows. The HTTP server uses the field to roll the transaction back if the client's token is revoked.
 func TestSQLCursorReportsOpenTransaction(t *testing.T) {
 	n, _ := startSQLPrimary(t, ":")
-	begun, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true,
+	begun, err := n.SQL(t.Context(), httpapi.SQLRequest{Database: "app", Write: true,
 		Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"BEGIN IMMEDIATE"}}]}`)})
 	testenv.Must(t, err)
-	a, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true, Form: hrana.FormCursor,
+	a, err := n.SQL(t.Context(), httpapi.SQLRequest{Database: "app", Write: true, Form: hrana.FormCursor,
 		Pipeline: []byte(`{"baton":"` + begun.Open + `","batch":{"steps":[{"stmt":{"sql":"SELECT 1"}}]}}`)})
 	if err != nil || a.Rows == nil {
 		t.Fatalf("not streamed: %s, %v", a.Body, err)

@@ -21,7 +21,7 @@ const (
 // methodWritable is the RPC method that responds when a new primary accepts writes, or is no longer primary.
 const methodWritable = "node.writable"
 
-// Switchover implements [api.Backend]. It succeeds only after the new primary has reported that it accepts writes.
+// Switchover implements [httpapi.Backend]. It succeeds only after the new primary has reported that it accepts writes.
 func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.initial.Choose(ctx, to); err != nil {
 		return fmt.Errorf("select the files for node %s: %w", to, err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -128,7 +129,7 @@ func testTenantsAreIndependent(t *testing.T) {
 		})
 	}
 	follower.awaitReady()
-	probes := api.New(api.Config{Backend: follower.node.Load(), Health: follower.node.Load().replicaHealth}).Handler()
+	probes := httpapi.New(httpapi.Config{Backend: follower.node.Load(), Health: follower.node.Load().replicaHealth}).Handler()
 	follower.waitFor("/replica to pass", func() bool {
 		w := httptest.NewRecorder()
 		probes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/replica?max_lag=1m", nil))

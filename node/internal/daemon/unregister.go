@@ -45,7 +45,7 @@ func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name str
 	return resume, err
 }
 
-// Unregister implements [api.Maintenance].
+// Unregister implements [httpapi.Maintenance].
 func (n *Node) Unregister(ctx context.Context, name string) error {
 	r, err := n.roles.Serving(ctx)
 	if s := n.cluster.State(); err == nil && !s.IsRegistered(name) {

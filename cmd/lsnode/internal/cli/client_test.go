@@ -20,6 +20,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/ports"
 	"github.com/lsnode/lsnode/walstream"
@@ -27,7 +28,7 @@ import (
 
 // fakeNode is a fake backend for a real API server.
 type fakeNode struct {
-	api.Backend // nil; the tests call only the methods below
+	httpapi.Backend // nil; the tests call only the methods below
 
 	address     string
 	dataDir     string
@@ -136,7 +137,7 @@ func startNodeTLS(t *testing.T, tlsConfig *tls.Config, token string, status api.
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- api.New(api.Config{Backend: n, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
+		done <- httpapi.New(httpapi.Config{Backend: n, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -451,7 +452,7 @@ func TestTokenNewForHTTP(t *testing.T) {
 	}
 	shown := call(t, nil, nil, "token", "new", "--for-http")
 	writeFile(t, readers, shown.out)
-	if tokens, err := api.LoadTokens(admins, readers); err != nil || len(tokens.Admin) != 1 || len(tokens.Read) != 1 {
+	if tokens, err := httpapi.LoadTokens(admins, readers); err != nil || len(tokens.Admin) != 1 || len(tokens.Read) != 1 {
 		t.Errorf("%+v, %v", tokens, err)
 	}
 	if _, err := secure.ParseToken(shown.out); err == nil {

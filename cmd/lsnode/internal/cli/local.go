@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/ownedfile"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -125,7 +126,7 @@ func (f *localFlags) adminClient() (*api.Client, error) {
 }
 
 func firstToken(path string) (string, error) {
-	tokens, err := api.ReadTokens(path)
+	tokens, err := httpapi.ReadTokens(path)
 	if err != nil {
 		return "", err
 	}

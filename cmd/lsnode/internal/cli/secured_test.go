@@ -25,6 +25,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/core/certificate"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -166,7 +167,7 @@ func TestClientCertificate(t *testing.T) {
 	writeSelfSignedCert(t, at("node.crt"), at("node.key"), "127.0.0.1")
 	writeSelfSignedCert(t, at("mine.crt"), at("mine.key"), "somebody")
 	writeSelfSignedCert(t, at("other.crt"), at("other.key"), "somebody")
-	served, err := api.OpenCertificate(api.Files{Cert: at("node.crt"), Key: at("node.key"), ClientCA: at("mine.crt")}, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
+	served, err := certificate.Open(certificate.Files{Cert: at("node.crt"), Key: at("node.key"), ClientCA: at("mine.crt")}, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lsnode/lsnode/archive/livecopy"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/metrics"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
@@ -21,10 +22,10 @@ import (
 
 // Standby serves the status of one database replica that follows an archive. It is safe for concurrent use.
 type Standby struct {
-	// Backend is always nil. It is embedded so that Standby satisfies api.Backend without defining every
+	// Backend is always nil. It is embedded so that Standby satisfies httpapi.Backend without defining every
 	// method. The missing methods are never called: their API endpoints require a token, and this server
 	// accepts no tokens.
-	api.Backend
+	httpapi.Backend
 
 	name, version, database string
 	requests                *metrics.Requests
@@ -49,7 +50,7 @@ func (s *Standby) Run(ctx context.Context, address string, log *slog.Logger) err
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	group.Go(func() error {
-		return api.New(api.Config{Backend: s, Metrics: s.Metrics(), HostNames: []string{address}, Logger: log}).Run(ctx, listener)
+		return httpapi.New(httpapi.Config{Backend: s, Metrics: s.Metrics(), HostNames: []string{address}, Logger: log}).Run(ctx, listener)
 	})
 	group.Go(func() error {
 		defer end()
@@ -58,7 +59,7 @@ func (s *Standby) Run(ctx context.Context, address string, log *slog.Logger) err
 	return group.Wait()
 }
 
-// Status implements [api.Backend].
+// Status implements [httpapi.Backend].
 func (s *Standby) Status(context.Context) api.Status {
 	f := s.follower.Status()
 	p := f.Position
@@ -102,7 +103,7 @@ func (s *Standby) Status(context.Context) api.Status {
 	}
 }
 
-// Ready implements [api.Backend]. It returns nil once the replica exists.
+// Ready implements [httpapi.Backend]. It returns nil once the replica exists.
 func (s *Standby) Ready() error {
 	if s.follower.Status().Position.IsZero() {
 		return fmt.Errorf("database %s is being restored from the archive", s.database)
@@ -110,7 +111,7 @@ func (s *Standby) Ready() error {
 	return nil
 }
 
-// Wait implements [api.Backend]. It always fails: a replica fed only from the archive cannot tell whether the
+// Wait implements [httpapi.Backend]. It always fails: a replica fed only from the archive cannot tell whether the
 // awaited commit was lost in a failover.
 func (s *Standby) Wait(context.Context, string, walstream.Position) error {
 	return fmt.Errorf("%w: a replica that follows an archive cannot check bookmarks because it does not "+
@@ -118,17 +119,17 @@ func (s *Standby) Wait(context.Context, string, walstream.Position) error {
 		"send the request to a cluster node", api.ErrRefused)
 }
 
-// Sync implements [api.Backend]. It always returns [api.ErrNotPrimary].
+// Sync implements [httpapi.Backend]. It always returns [api.ErrNotPrimary].
 func (s *Standby) Sync(context.Context, string) (api.Synced, error) {
 	return api.Synced{}, fmt.Errorf("%w: this replica follows an archive", api.ErrNotPrimary)
 }
 
-// Overview implements [api.Backend].
+// Overview implements [httpapi.Backend].
 func (s *Standby) Overview(ctx context.Context) api.Overview {
 	return api.Overview{Status: s.Status(ctx)}
 }
 
-// History implements [api.Backend].
+// History implements [httpapi.Backend].
 func (s *Standby) History(context.Context) api.History {
 	return api.History{Failovers: []api.Failover{}}
 }

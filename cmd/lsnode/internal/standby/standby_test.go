@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/archive/livecopy"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/metrics"
-	"github.com/lsnode/lsnode/node/api"
 )
 
 // A standby replicates from the archive without joining the cluster. Its status endpoints must respond even
@@ -26,7 +26,7 @@ func TestAnswers(t *testing.T) {
 		}},
 	}})
 	s := New("v1", "app", f, metrics.NewRequests())
-	handler := api.New(api.Config{Backend: s, Metrics: s.Metrics()}).Handler()
+	handler := httpapi.New(httpapi.Config{Backend: s, Metrics: s.Metrics()}).Handler()
 	for _, tt := range []struct {
 		method, path string
 		code         int

@@ -128,7 +128,7 @@ type deepCheck struct {
 
 // Verify checks that each node's replica of a database matches the primary's file, by comparing positions and
 // checksums. If deep is true, each node also reads all pages from disk and tries to repair any damage, or
-// checks the structure if there is none. It implements [api.Backend].
+// checks the structure if there is none. It implements [httpapi.Backend].
 func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Verified, error) {
 	verified := api.Verified{Database: name}
 	if _, err := v.Roles.Serving(ctx); err != nil {

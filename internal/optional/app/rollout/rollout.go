@@ -118,7 +118,7 @@ type rollout struct {
 }
 
 // Run restarts the application on the selected nodes, one at a time, and returns the final outcome. The self
-// parameter is the name of this node, which coordinates the restart. See [api.Backend.RestartApp].
+// parameter is the name of this node, which coordinates the restart. See [httpapi.Backend.RestartApp].
 func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report func(api.RestartStep)) api.RestartStep {
 	if req.Node != "" {
 		awaitPrimary(ctx, c)
