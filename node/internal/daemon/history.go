@@ -29,7 +29,7 @@ func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.T
 	if !n.databases.Await(ctx, n.roles.Opened) || ctx.Err() != nil {
 		return
 	}
-	defer func(done <-chan struct{}) { <-done }(inBackground(func() { n.queuePromoteHook(ctx, uint64(r.Epoch)) }))
+	defer func(done <-chan struct{}) { <-done }(inBackground(func() { n.hooks.queuePromote(ctx, uint64(r.Epoch)) }))
 	o := state.Opened{Epoch: uint64(r.Epoch), Opened: began}
 	for _, d := range n.databases.All() {
 		if at := d.OpenedAt.Load(); at != nil && at.After(o.Opened) {

@@ -19,53 +19,53 @@ const (
 
 // stepDownOnHookFailure tries to hand the primary role to another node when the promote hook fails, unless
 // it has done so within stepDownCooldown. It runs until ctx is done.
-func (n *Node) stepDownOnHookFailure(ctx context.Context) {
+func (q *hookQueue) stepDownOnHookFailure(ctx context.Context) {
 	var lastStepDown time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.promoteFailed:
+		case <-q.promoteFailed:
 		}
-		if !n.awaitHookGate(ctx) {
+		if !q.awaitHookGate(ctx) {
 			continue
 		}
 		if since := time.Since(lastStepDown); since < stepDownCooldown {
-			n.log.Error("the promote hook failed, "+
+			q.log.Error("the promote hook failed, "+
 				"but this node stays primary because it recently handed over for the same reason",
 				"before", since.Round(time.Second))
 			continue
 		}
 		switchCtx, cancel := context.WithTimeout(ctx, stepDownTimeout)
-		err := n.others.SwitchToVoter(switchCtx, "")
+		err := q.others.SwitchToVoter(switchCtx, "")
 		cancel()
 		if err != nil {
-			n.log.Error("the promote hook failed, but this node stays primary because no other node can take over", "error", err)
+			q.log.Error("the promote hook failed, but this node stays primary because no other node can take over", "error", err)
 		} else {
 			lastStepDown = time.Now()
-			n.log.Warn("handed the primary role over because the promote hook failed")
+			q.log.Warn("handed the primary role over because the promote hook failed")
 		}
 	}
 }
 
 // awaitHookGate reports whether the promote hook's failure still stands, and may end the current term. It blocks while
 // failover is paused, because the hook runs only once in a term, so no later failure would trigger the handover.
-func (n *Node) awaitHookGate(ctx context.Context) bool {
-	epoch := n.gateFacts().Epoch
+func (q *hookQueue) awaitHookGate(ctx context.Context) bool {
+	epoch := q.gateFacts().Epoch
 	pauseOrTermEnded := func(s *state.State) bool { return s.Paused == nil || s.Primary.Epoch != epoch }
-	for n.app.Faults().Hook != nil {
-		switch err := autohandover.FailedHook.Check(n.gateFacts(), epoch); {
+	for q.app.Faults().Hook != nil {
+		switch err := autohandover.FailedHook.Check(q.gateFacts(), epoch); {
 		case err == nil:
 			return true
 		case errors.Is(err, autohandover.ErrDeposed):
 			return false
 		case !errors.Is(err, autohandover.ErrPaused):
-			n.log.Error("the promote hook failed, but this node stays primary", "reason", err)
+			q.log.Error("the promote hook failed, but this node stays primary", "reason", err)
 			return false
 		}
-		n.log.Error("the promote hook failed, but this node stays primary because failover is paused; " +
+		q.log.Error("the promote hook failed, but this node stays primary because failover is paused; " +
 			"it tries to hand over after lsnode resume, unless you first run lsnode accept here")
-		if n.cluster.Await(ctx, pauseOrTermEnded) != nil || n.cluster.State().Primary.Epoch != epoch {
+		if q.cluster.Await(ctx, pauseOrTermEnded) != nil || q.cluster.State().Primary.Epoch != epoch {
 			return false
 		}
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/lsnode/lsnode/internal/core/replication/verify"
 	"github.com/lsnode/lsnode/internal/core/settings"
 	"github.com/lsnode/lsnode/internal/optional/app"
-	"github.com/lsnode/lsnode/internal/optional/app/hook"
 	"github.com/lsnode/lsnode/internal/optional/app/once"
 	"github.com/lsnode/lsnode/internal/optional/cdc"
 	"github.com/lsnode/lsnode/internal/optional/extension"
@@ -47,7 +46,6 @@ type Node struct {
 	confirmer  *replication.Syncer
 	guardErr   error // why the guard process could not be set up; nil if there was no error
 	app        *app.Supervisor
-	hooks      *hook.Runner // nil if no hooks are configured
 	proxies    *app.Proxies
 	deployer   *app.Deployer
 	sql        *sql.Service
@@ -66,9 +64,8 @@ type Node struct {
 	// goroutine owns it until the node closes.
 	archiveTasks []<-chan struct{}
 
-	tasks         *once.Local   // set when the node starts serving
-	replayed      atomic.Bool   // Raft has applied the commands from before this node started
-	promoteFailed chan struct{} // signaled when the promote hook has failed
+	tasks    *once.Local // set when the node starts serving
+	replayed atomic.Bool // Raft has applied the commands from before this node started
 
 	stream   *replication.Link
 	follower *replication.Follower
@@ -93,4 +90,6 @@ type Node struct {
 	caughtUp atomic.Pointer[state.State]
 
 	stalled atomic.Pointer[[]string] // see [Node.stalledDatabases]
+
+	hooks hookQueue
 }

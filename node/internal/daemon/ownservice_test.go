@@ -68,8 +68,8 @@ func TestPromoteHookRestoresTheRankOnceItSucceeds(t *testing.T) {
 
 	touch("repaired")
 	epoch := n.cluster.State().Primary.Epoch
-	n.queuePrimaryChangeHook(n.cluster.Self(), epoch)
-	n.queuePromoteHook(t.Context(), epoch)
+	n.hooks.queuePrimaryChange(n.cluster.Self(), epoch)
+	n.hooks.queuePromote(t.Context(), epoch)
 	host.waitFor("the hook's start", func() bool { _, err := os.Stat(filepath.Join(dir, "started")); return err == nil })
 	if !ranksLower() {
 		t.Error("the rank is restored before the promote hook has succeeded")

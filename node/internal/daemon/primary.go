@@ -35,7 +35,7 @@ const (
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
 	// This call is deferred first so that the demote hook is queued last, after the term's cleanup has
 	// finished.
-	defer n.queueDemoteHook(r.Epoch)
+	defer n.hooks.queueDemote(r.Epoch)
 	maxprocs.Boost() // Raise GOMAXPROCS, because all databases start at the same time.
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {

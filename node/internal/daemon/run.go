@@ -192,7 +192,8 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 	}
 	n.openGuard()
 	n.assemble(ready.Seals, ready.ExecEnv, stores)
-	return n, n.openHooks()
+	n.assembleParts()
+	return n, n.hooks.open()
 }
 
 // newShared returns the state that all databases share, without the resources that open acquires.
@@ -400,7 +401,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		HostNames: []string{n.cfg.HTTP, n.cfg.Advertise}, MetricsNameTenants: n.cfg.DBDir != "",
 		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})
 	defer n.startGuard()()
-	defer n.startHooks()()
+	defer n.hooks.start()()
 	began()
 	runCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

@@ -131,7 +131,7 @@ func (l *successionLife) failApplication() {
 func (l *successionLife) failHook() {
 	n := l.first.node()
 	n.app.ReportFailedHook(n.cluster.State().Primary.Epoch, errors.New("exit status 1"))
-	notify.Signal(n.promoteFailed)
+	notify.Signal(n.hooks.promoteFailed)
 }
 
 func withoutApplication(c *Config) { c.Proxies = nil }
