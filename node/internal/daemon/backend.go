@@ -25,7 +25,7 @@ func (n *Node) Status(context.Context) api.Status {
 	s := n.cluster.State()
 	report := api.Status{
 		Cluster: n.cluster.ID(), Node: n.cfg.Name, ID: n.cluster.Self(),
-		Role: n.roles.Reported(), Epoch: s.Epoch, Guard: n.guardStatus(), Paused: n.pauseStatus(), Token: n.tokenStatus(),
+		Role: n.roles.Reported(), Epoch: s.Epoch, Guard: n.guard.status(), Paused: n.pauseStatus(), Token: n.tokenStatus(),
 	}
 	primary := n.roles.Primary()
 	report.Primary, report.Awaits = s.Nodes[primary].Name, s.Nodes[n.cluster.Awaits()].Name

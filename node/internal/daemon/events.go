@@ -14,6 +14,6 @@ func (n *Node) onRoleChange(c cluster.RoleChange) {
 
 // newWatcher returns a watcher that emits events for changes in the cluster.
 func (n *Node) newWatcher() *status.Watcher {
-	return &status.Watcher{Cluster: n.cluster, Archives: n.archive, Events: n.shared.Events, Guard: n.guardStatus,
+	return &status.Watcher{Cluster: n.cluster, Archives: n.archive, Events: n.shared.Events, Guard: n.guard.status,
 		Logger: n.log, OnPrimary: n.hooks.queuePrimaryChange}
 }

@@ -3,11 +3,15 @@ package daemon
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/guard"
 	"github.com/lsnode/lsnode/internal/core/events"
+	"github.com/lsnode/lsnode/internal/core/metrics"
 	"github.com/lsnode/lsnode/internal/sys/background"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/internal/sys/coalesce"
@@ -21,48 +25,59 @@ var errGuardFenced = errors.New("the guard fenced the databases because this nod
 // guardPollInterval is how often a primary checks whether its guard process has made the databases read-only.
 const guardPollInterval = 200 * time.Millisecond
 
-// openGuard sets up the state that this node shares with its guard process. If that fails, the node runs
+// guardMonitor runs this node's guard process and reports on it. The guard's client is in shared, for the databases.
+type guardMonitor struct {
+	cfg     *Config
+	log     *slog.Logger
+	cluster *cluster.Cluster
+	metrics *metrics.Metrics
+	shared  *dbfile.Shared
+
+	err error // why the guard process could not be set up; nil if there was no error
+}
+
+// open sets up the state that this node shares with its guard process. If that fails, the node runs
 // without a guard.
-func (n *Node) openGuard() {
-	if len(n.cfg.Guard) == 0 {
+func (m *guardMonitor) open() {
+	if len(m.cfg.Guard) == 0 {
 		return
 	}
 	c, err := guard.Open(guard.Config{
-		Command: n.cfg.Guard, Node: n.cluster.Self(), DataDir: n.cfg.DataDir, Timing: n.cluster.Timing(), Output: os.Stderr,
-		Logger: n.log,
+		Command: m.cfg.Guard, Node: m.cluster.Self(), DataDir: m.cfg.DataDir, Timing: m.cluster.Timing(), Output: os.Stderr,
+		Logger: m.log,
 	})
 	if err != nil {
-		n.log.Error("this node has no guard; if it dies or hangs, failover waits for its lease to expire, "+
+		m.log.Error("this node has no guard; if it dies or hangs, failover waits for its lease to expire, "+
 			"and local applications may continue to write",
 			"error", err)
-		n.guardErr = err
+		m.err = err
 		return
 	}
-	n.shared.Guard = c
+	m.shared.Guard = c
 	if late := c.Status().Late; late.Count > 0 {
-		n.log.Warn("this node's guard has fenced databases too late in the past; "+
+		m.log.Warn("this node's guard has fenced databases too late in the past; "+
 			"check the quarantine for commits made during the delay",
 			"times", late.Count, "worst", late.Worst, "last", late.Last)
 	}
 }
 
-// startGuard runs the guard, a watchdog process that makes the databases read-only if this node dies or hangs.
+// start runs the guard, a watchdog process that makes the databases read-only if this node dies or hangs.
 // The returned function stops the guard. Call it only after the node has made the databases read-only itself,
 // because they need the guard until then.
-func (n *Node) startGuard() (end func()) {
-	if n.shared.Guard == nil {
+func (m *guardMonitor) start() (end func()) {
+	if m.shared.Guard == nil {
 		return func() {}
 	}
-	return background.Run(func(ctx context.Context) { _ = n.shared.Guard.Run(ctx) }, n.updateGuardVoters)
+	return background.Run(func(ctx context.Context) { _ = m.shared.Guard.Run(ctx) }, m.updateVoters)
 }
 
-// updateGuardVoters keeps this node's guard process informed of the current voters. If the node dies or hangs,
+// updateVoters keeps this node's guard process informed of the current voters. If the node dies or hangs,
 // the guard blocks writes and tells the voters, so that they can elect a new primary before the lease expires.
-func (n *Node) updateGuardVoters(ctx context.Context) {
+func (m *guardMonitor) updateVoters(ctx context.Context) {
 	for {
-		changed := n.cluster.Changed()
-		if err := n.shared.Guard.Voters(n.cluster.Peers()); err != nil {
-			n.log.Warn("cannot send the list of voters to the guard", "error", err)
+		changed := m.cluster.Changed()
+		if err := m.shared.Guard.Voters(m.cluster.Peers()); err != nil {
+			m.log.Warn("cannot send the list of voters to the guard", "error", err)
 		}
 		select {
 		case <-changed:
@@ -72,36 +87,36 @@ func (n *Node) updateGuardVoters(ctx context.Context) {
 	}
 }
 
-// watchGuard blocks until this node's guard process has made the databases read-only in the given epoch, and
+// watch blocks until this node's guard process has made the databases read-only in the given epoch, and
 // then returns errGuardFenced. It returns nil if ctx is done first.
-func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
-	for !n.shared.Guard.Fenced(epoch) {
+func (m *guardMonitor) watch(ctx context.Context, epoch uint64) error {
+	for !m.shared.Guard.Fenced(epoch) {
 		interval := guardPollInterval
-		if n.cluster.SoleVoter() { // Its lease does not expire.
+		if m.cluster.SoleVoter() { // Its lease does not expire.
 			interval = time.Second
 		}
 		if !backoff.Until(ctx, coalesce.After(interval)) {
 			return nil
 		}
 	}
-	n.metrics.GuardFences.Inc()
-	n.shared.Events.Add(events.Event{Type: events.Guard, Change: events.ChangeFenced, Epoch: epoch,
+	m.metrics.GuardFences.Inc()
+	m.shared.Events.Add(events.Event{Type: events.Guard, Change: events.ChangeFenced, Epoch: epoch,
 		Reason: errGuardFenced.Error()})
 	return errGuardFenced
 }
 
-// guardStatus returns the status of this node's guard process.
-func (n *Node) guardStatus() api.Guard {
-	s := n.shared.Guard.Status()
+// status returns the status of this node's guard process.
+func (m *guardMonitor) status() api.Guard {
+	s := m.shared.Guard.Status()
 	g := api.Guard{PID: s.PID, Restarts: s.Restarts, Late: s.Late.Count,
 		LateMS: float64(s.Late.Worst.Microseconds()) / 1000}
 	if s.Late.Count > 0 {
 		g.LateAt = s.Late.Last.UTC().Format(time.RFC3339Nano)
 	}
 	switch {
-	case n.guardErr != nil:
-		return api.Guard{State: api.GuardAbsent, Error: n.guardErr.Error()}
-	case n.shared.Guard == nil:
+	case m.err != nil:
+		return api.Guard{State: api.GuardAbsent, Error: m.err.Error()}
+	case m.shared.Guard == nil:
 		return api.Guard{State: api.GuardOff}
 	case s.Alive:
 		g.State = api.GuardAlive

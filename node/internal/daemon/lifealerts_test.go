@@ -249,7 +249,7 @@ var situations = map[string]struct {
 	"a guard that cannot start": {alerts: "NoGuard", hold: 6 * time.Minute, alone: true,
 		configure: func(t *testing.T, c *Config) { c.Guard = []string{filepath.Join(t.TempDir(), "missing")} },
 		cause: func(l *recordedLife) {
-			l.await("an absent guard", func() bool { return l.primary.node().guardStatus().State == api.GuardAbsent })
+			l.await("an absent guard", func() bool { return l.primary.node().guard.status().State == api.GuardAbsent })
 		}},
 	"a nearly full disk": {alerts: "DiskAlmostFull", hold: 2 * time.Minute, cause: func(l *recordedLife) {
 		h := l.hosts[2]

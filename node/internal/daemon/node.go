@@ -44,7 +44,6 @@ type Node struct {
 	metrics    *metrics.Metrics
 	heartbeats *replication.Heartbeats
 	confirmer  *replication.Syncer
-	guardErr   error // why the guard process could not be set up; nil if there was no error
 	app        *app.Supervisor
 	proxies    *app.Proxies
 	deployer   *app.Deployer
@@ -92,4 +91,5 @@ type Node struct {
 	stalled atomic.Pointer[[]string] // see [Node.stalledDatabases]
 
 	hooks hookQueue
+	guard guardMonitor
 }

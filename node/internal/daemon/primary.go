@@ -72,7 +72,7 @@ func (n *Node) startTermTasks(tasks *errgroup.Group, current *role.Session, r cl
 	tasks.Go(func() error { n.heartbeats.Send(ctx, current); return nil })
 	tasks.Go(func() error { n.flushTables(ctx); return nil })
 	tasks.Go(func() error { n.handover.ResumeHeldWriters(current); return nil })
-	tasks.Go(func() error { return n.watchGuard(ctx, r.Epoch) })
+	tasks.Go(func() error { return n.guard.watch(ctx, r.Epoch) })
 	tasks.Go(func() error { return n.watchDisks(ctx, current, r) })
 	tasks.Go(func() error { n.app.Primary(ctx); return nil })
 	tasks.Go(func() error { n.announceTerm(ctx, current, r.Stopped); return nil })

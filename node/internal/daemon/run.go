@@ -141,7 +141,7 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 		Ephemeral: cfg.Ephemeral, Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
-		}, // openGuard sets up n.shared.Guard before cluster.Run calls this callback.
+		}, // n.guard.open sets up n.shared.Guard before cluster.Run calls this callback.
 		Observe: n.onRoleChange, Rekeyed: n.tokensChanged,
 		CannotArchive: func() []string { return n.settings.CannotArchive() }, // n.settings is set later
 		CloseIdle:     func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
@@ -190,7 +190,8 @@ func open(ctx context.Context, cfg Config, stores archiving.Stores) (_ *Node, er
 		n.log.Warn("this user has no inotify instances left, so commits are detected a few milliseconds later; " +
 			"raise fs.inotify.max_user_instances")
 	}
-	n.openGuard()
+	n.guard = guardMonitor{cfg: &n.cfg, log: n.log, cluster: n.cluster, metrics: n.metrics, shared: n.shared}
+	n.guard.open()
 	n.assemble(ready.Seals, ready.ExecEnv, stores)
 	n.assembleParts()
 	return n, n.hooks.open()
@@ -400,7 +401,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		ClusterStatus: n.overviews.ClusterStatus, Health: n.replicaHealth, CheckSQLSize: n.sql.CheckSize, SQLBudget: n.sql.Bodies,
 		HostNames: []string{n.cfg.HTTP, n.cfg.Advertise}, MetricsNameTenants: n.cfg.DBDir != "",
 		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})
-	defer n.startGuard()()
+	defer n.guard.start()()
 	defer n.hooks.start()()
 	began()
 	runCtx, end := context.WithCancel(context.WithoutCancel(ctx))
