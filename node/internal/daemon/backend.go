@@ -3,16 +3,10 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/internal/core/database"
-	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication"
 	"github.com/lsnode/lsnode/node/api"
@@ -69,7 +63,7 @@ func (n *Node) Status(context.Context) api.Status {
 	return status.Assess(report, status.Facts{
 		Now: now, ArchiveVotes: n.cluster.ArchiveVoter() != "", NoPrimary: n.roles.WithoutPrimary(), Unheard: n.roles.Unheard(),
 		TooOld:        n.cluster.TooOld(),
-		ElectionError: n.cluster.ElectionError(), Stalled: n.stalledDatabases(), Unjudged: unjudged,
+		ElectionError: n.cluster.ElectionError(), Stalled: n.readiness.stalledDatabases(), Unjudged: unjudged,
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
 		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
@@ -78,118 +72,6 @@ func (n *Node) Status(context.Context) api.Status {
 		RecoveredReplica:  n.recoveredReplica,
 		ReplacedByWitness: n.hostsReplacedByWitness(),
 	})
-}
-
-// Ready implements [httpapi.Backend].
-func (n *Node) Ready() error {
-	return n.ready(n.conditions())
-}
-
-// ready implements [Node.Ready] for the result of [Node.conditions].
-func (n *Node) ready(all []health.Condition, notCreated []string) error {
-	err := n.health.Serving(all)
-	errs := slices.DeleteFunc([]error{n.disks.Err(), n.checkDeletions(), err}, func(err error) bool { return err == nil })
-	if len(errs) == 0 && n.roles.Primary() == "" {
-		errs = append(errs, errors.New("no primary is reachable"))
-	}
-	if len(notCreated) == 0 {
-		return errors.Join(errs...)
-	}
-	message := "waiting for the application to create " + strings.Join(notCreated, ", ")
-	if n.roles.Current() != cluster.RolePrimary {
-		message += " on the primary"
-	}
-	if len(errs) > 0 {
-		return errors.Join(append(errs, errors.New(message))...)
-	}
-	return &api.Error{Code: http.StatusServiceUnavailable, Message: message, Unmade: notCreated}
-}
-
-// conditions returns the conditions of the databases, on which all health checks are based. It lists separately the
-// databases that the node needs and that no application has created yet.
-func (n *Node) conditions() (all []health.Condition, notCreated []string) {
-	var emptyTenants []string
-	now, atStart, deleted := time.Now(), n.caughtUp.Load(), n.cluster.State().Deleted
-	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
-		c := health.Condition{Name: name, Tenant: n.databases.IsTenant(name), Empty: n.shared.TXLog.Last(name).IsZero(), LagUnknown: true,
-			Signup: atStart != nil && (!atStart.IsRegistered(name) || atStart.Deleted[name] != deleted[name])}
-		if d := n.databases.Known(name); d == nil {
-			c.Err = fmt.Errorf("%s is not open yet", name)
-		} else if u := d.Progress.Undecided(); u != nil {
-			c.Err, c.Failed, c.Tenant = fmt.Errorf("%s: %w", name, u), true, c.Tenant && !u.Blocking
-		} else if c.Tenant && n.strays.Orphaned(name) && n.roles.Session() == nil { // the cluster lacks it, so no other node is more ready
-			continue
-		} else if n.notCreated(d) {
-			if c.Tenant {
-				emptyTenants = append(emptyTenants, name)
-			} else {
-				notCreated = append(notCreated, name)
-			}
-			continue
-		} else {
-			s := d.Progress.Status(name, d.Path, now)
-			if c.Lag, c.LagUnknown = s.Unconfirmed, s.LagUnknown; !s.State.Served() {
-				c.Err, c.Failed = fmt.Errorf("%s is %s", name, s.State), s.Error != ""
-			}
-		}
-		all = append(all, c)
-	}
-	if len(all) == 0 {
-		notCreated = slices.Sorted(slices.Values(append(notCreated, emptyTenants...)))
-	}
-	return all, notCreated
-}
-
-// replicaHealth returns the conditions for the /replica probe, and their judge.
-func (n *Node) replicaHealth() ([]health.Condition, *health.Judge) {
-	all, notCreated := n.conditions()
-	for _, name := range notCreated {
-		all = append(all, health.Condition{Name: name, Err: fmt.Errorf("%s is not created yet", name)})
-	}
-	return n.withStrayFiles(all), &n.health
-}
-
-// withStrayFiles marks the tenants whose paths hold files that are not replicas, and adds the files that deleted
-// tenants have left. Applications can read such files, although this node has no commit of them.
-func (n *Node) withStrayFiles(all []health.Condition) []health.Condition {
-	for i, c := range all {
-		// The first transfer of a signup creates the file before the log has a commit.
-		if d := n.databases.Known(c.Name); c.Empty && d != nil && (c.Failed || !c.Signup) && !d.Missing() {
-			all[i].Stray = d.Path
-		}
-	}
-	for name, path := range n.registry.LeftBehind() {
-		all = append(all, health.Condition{Name: name, Tenant: true, Empty: true, Failed: true, Stray: path,
-			Err: fmt.Errorf("%s is deleted", name)})
-	}
-	return all
-}
-
-// notCreated reports whether, as far as this node knows, no application has created the database yet. A
-// follower that knows no primary cannot tell, and returns false.
-func (n *Node) notCreated(d *database.Database) bool {
-	if n.roles.Current() == cluster.RolePrimary {
-		return d.Progress.NotCreated()
-	}
-	return n.roles.Current() == cluster.RoleFollower && n.roles.Primary() != "" && n.shared.TXLog.Last(d.Name).IsZero() &&
-		!n.cluster.State().IsRegistered(d.Name)
-}
-
-// requiredDatabases returns the names of the databases that this node must serve to be ready:
-//   - the cluster's databases that this node replicates
-//   - any other databases that this node has opened
-//   - on the primary, the locally configured databases, open or not, unless they were unregistered
-func (n *Node) requiredDatabases() map[string]bool {
-	required := n.databases.ClusterDatabases()
-	for _, d := range n.databases.All() {
-		required[d.Name] = true
-	}
-	if n.roles.Current() == cluster.RolePrimary {
-		for _, name := range n.databases.Names() {
-			required[name] = true
-		}
-	}
-	return required
 }
 
 // Remove implements [httpapi.Backend].
@@ -220,7 +102,7 @@ type classifiedError struct{ err, class error }
 func (e classifiedError) Error() string   { return e.err.Error() }
 func (e classifiedError) Unwrap() []error { return []error{e.class, e.err} }
 
-var _ httpapi.Backend = (*Node)(nil)
+var _ httpapi.Backend = httpBackend{}
 
 // Verify implements [httpapi.Backend].
 func (n *Node) Verify(ctx context.Context, name string, deep bool) (api.Verified, error) {

@@ -15,7 +15,12 @@ import (
 )
 
 // httpBackend is the node as its HTTP API uses it.
-type httpBackend struct{ *Node }
+type httpBackend struct {
+	*Node
+	*readiness
+}
+
+func newHTTPBackend(n *Node) httpBackend { return httpBackend{n, &n.readiness} }
 
 // Sync implements [httpapi.Backend]. Its error is a [*confirm.Failure]. If the request names the file of another database,
 // Sync applies to that database instead.

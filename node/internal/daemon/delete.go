@@ -2,10 +2,8 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -180,26 +178,4 @@ func (n *Node) learnDeletions(ctx context.Context, primary string) {
 		}
 		retry.Wait(ctx)
 	}
-}
-
-// checkDeletions returns an error while this node may still have the files of a database that was deleted before
-// the node started, or whose name is in use again. Other deletions do not count, because every node would otherwise
-// become unready at the same moment.
-func (n *Node) checkDeletions() error {
-	caughtUp := n.caughtUp.Load()
-	pending := slices.DeleteFunc(n.databases.PendingDeletions(), func(name string) bool {
-		return caughtUp != nil && caughtUp.Deleted[name].Compare(n.registry.Purged(name).End) <= 0 &&
-			!n.cluster.State().IsRegistered(name)
-	})
-	if len(pending) > 0 {
-		const maxNamed = 10
-		if more := len(pending) - maxNamed; more > 0 {
-			pending = append(pending[:maxNamed], fmt.Sprintf("and %d more", more))
-		}
-		return fmt.Errorf("deleted databases are not removed from this host yet: %s", strings.Join(pending, ", "))
-	}
-	if caughtUp == nil && !n.cfg.Witness && n.roles.Primary() != "" {
-		return errors.New("the cluster state is not up to date yet")
-	}
-	return nil
 }

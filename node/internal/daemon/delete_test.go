@@ -71,7 +71,7 @@ func (h *tenantHost) awaitRows(name, want string) {
 
 func (h *tenantHost) awaitReady() {
 	h.t.Helper()
-	h.waitFor("readiness", func() bool { n := h.node.Load(); return n != nil && n.Ready() == nil })
+	h.waitFor("readiness", func() bool { n := h.node.Load(); return n != nil && n.readiness.Ready() == nil })
 }
 
 // traces returns the files and directories that the host has of a database.
@@ -253,7 +253,7 @@ func testDeleteKeepsNodeReady(t *testing.T) {
 	n := h.node.Load()
 	remove, during := n.databases.RemoveChangeLog, make(chan error, 1)
 	n.databases.RemoveChangeLog = func(name string) error {
-		during <- n.Ready()
+		during <- n.readiness.Ready()
 		return remove(name)
 	}
 	_, err := n.Delete(t.Context(), "gone")

@@ -150,7 +150,7 @@ func TestSyncsConfirmNoCommitFromBeforeAReplacement(t *testing.T) {
 	if _, err := n.confirmCommit(t.Context(), "app", started); err == nil {
 		t.Error("the driver's request confirmed the lost commit")
 	}
-	synced, err := httpBackend{n}.Sync(t.Context(), "app")
+	synced, err := newHTTPBackend(n).Sync(t.Context(), "app")
 	if age := time.Since(started).Milliseconds(); err != nil || synced.OpenMS == 0 || synced.OpenMS > age {
 		t.Errorf("open_ms = %d, but the lost commit is %d ms old; error: %v", synced.OpenMS, age, err)
 	}

@@ -40,7 +40,7 @@ func TestStoppedServiceOnThePrimaryIsAProblemUntilItAccepts(t *testing.T) {
 		if len(found) != 1 || found[0].Kind != health.KindApplication || found[0].Node != primary.cfg.Name || found[0].Transient {
 			l.fail("problems = %+v, want a lasting problem of the primary's application", found)
 		}
-		testenv.Must(t, primary.node().Ready())
+		testenv.Must(t, primary.node().readiness.Ready())
 
 		listener, err := applicationHost.Listen(t.Context(), net.ListenConfig{}, applicationAddress)
 		testenv.Must(t, err)
@@ -85,7 +85,7 @@ func TestDeadApplicationBehindAWebServerIsAProblemUntilAWriteSucceeds(t *testing
 		if len(found) != 1 || found[0].Kind != health.KindApplication || found[0].Node != primary.cfg.Name || found[0].Transient {
 			l.fail("problems = %+v, want a lasting problem of the primary's application", found)
 		}
-		testenv.Must(t, primary.node().Ready())
+		testenv.Must(t, primary.node().readiness.Ready())
 
 		l.visit(client, follower, http.MethodPut, http.StatusOK)
 		if found := l.problems(follower); len(found) > 0 {

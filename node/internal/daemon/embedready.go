@@ -46,7 +46,7 @@ func (r *Running) await(ctx context.Context, check func(*Node) (missing, fatal e
 // checkOpenable returns nil if [Running.Ready] may return.
 func (n *Node) checkOpenable() error {
 	role := n.roles.Reported()
-	err := n.Ready()
+	err := n.readiness.Ready()
 	switch {
 	case n.handover.Stopping():
 		return errors.New("the node is stopping")

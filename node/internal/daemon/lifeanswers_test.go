@@ -110,7 +110,7 @@ func (e *examiner) observe() {
 		record(!e.recently(h.cfg.Name+" exists"), "a host is not ready")
 		record(true, h, " exists")
 		record(n == nil || !h.running() || h.leaving, h, " is down")
-		record(!h.removed && (n == nil || !h.running() || h.leaving || n.Ready() != nil), "a host is not ready")
+		record(!h.removed && (n == nil || !h.running() || h.leaving || n.readiness.Ready() != nil), "a host is not ready")
 		record(!e.net.Reaches(h.ip, storeIP) || !e.net.Reaches(storeIP, h.ip) || h.readOnlyKey.Load(), "archiving fails")
 		for _, other := range e.hosts {
 			cut := n != nil && other.node() != nil && (!e.net.Reaches(h.ip, other.ip) || e.net.DropsLarge(h.ip, other.ip))
@@ -274,7 +274,7 @@ func (e *examiner) peek(d *lifeDatabase, h *lifeHost) *lifeCommit {
 // checkReplica checks that every file is current on a host that passes /replica?max_lag.
 func (e *examiner) checkReplica(h *lifeHost) {
 	maxLag := time.Second + 4*e.roundTrip
-	all, judge := h.node().replicaHealth()
+	all, judge := h.node().readiness.replicaHealth()
 	if h.node().roles.Reported() != api.RoleFollower || len(all) == 0 || judge.Serving(all) != nil || health.Current(all, maxLag) != nil {
 		return
 	}

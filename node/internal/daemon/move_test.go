@@ -36,7 +36,7 @@ func (r *testNode) awaitRefusal() {
 		db := r.database("app")
 		return db.State == api.StateRefused && db.ErrorCode == api.CodeNeedsOperator && strings.Contains(db.Error, "--replace")
 	})
-	if r.node.Load().Ready() == nil {
+	if r.node.Load().readiness.Ready() == nil {
 		r.t.Error("the node is ready")
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/disk"
 	"github.com/lsnode/lsnode/internal/core/database/stray"
-	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/internal/core/metrics"
 	"github.com/lsnode/lsnode/internal/core/replication"
 	"github.com/lsnode/lsnode/internal/core/replication/initial"
@@ -30,7 +29,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// Node is a running lsnode instance. It implements [cluster.Data] and [httpapi.Backend].
+// Node is a running lsnode instance. It implements [cluster.Data] and, through [httpBackend], [httpapi.Backend].
 type Node struct {
 	cfg        Config
 	log        *slog.Logger
@@ -83,13 +82,10 @@ type Node struct {
 	initial  *initial.Files
 	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
-	health health.Judge
-
 	// caughtUp is the first cluster state known to have all deletions from before this node started, or nil.
 	caughtUp atomic.Pointer[state.State]
 
-	stalled atomic.Pointer[[]string] // see [Node.stalledDatabases]
-
-	hooks hookQueue
-	guard guardMonitor
+	hooks     hookQueue
+	guard     guardMonitor
+	readiness readiness
 }

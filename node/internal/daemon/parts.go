@@ -4,4 +4,7 @@ package daemon
 func (n *Node) assembleParts() {
 	n.hooks = hookQueue{cfg: &n.cfg, log: n.log, cluster: n.cluster, databases: n.databases, app: n.app, proxies: n.proxies,
 		shared: n.shared, handover: &n.handover, others: n.others, gateFacts: n.gateFacts}
+	n.readiness = readiness{follower: n.follower, cfg: &n.cfg, cluster: n.cluster, registry: n.registry,
+		databases: n.databases, strays: n.strays, disks: n.disks, shared: n.shared, roles: n.roles, caughtUp: &n.caughtUp,
+		awaitsVolume: n.awaitsVolume}
 }

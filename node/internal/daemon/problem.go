@@ -21,35 +21,35 @@ const (
 
 // announceProblems publishes this node's problem by gossip until ctx is done. Every node can thus pick
 // out the few replicas that need attention without querying them all. It also polls for locked-out applications.
-func (n *Node) announceProblems(ctx context.Context) error {
+func (r *readiness) announceProblems(ctx context.Context) error {
 	var stalls health.StallDetector
 	for backoff.Until(ctx, coalesce.After(problemInterval)) {
-		n.shared.StaleIndexes.Poll(func(name string) bool { return n.databases.Known(name) != nil })
-		if n.cfg.Nonvoter {
-			n.cluster.AnnounceProblem(string(n.replicaProblem()))
+		r.shared.StaleIndexes.Poll(func(name string) bool { return r.databases.Known(name) != nil })
+		if r.cfg.Nonvoter {
+			r.cluster.AnnounceProblem(string(r.replicaProblem()))
 		} else {
-			n.cluster.AnnounceProblem(string(n.hostProblem(&stalls)))
+			r.cluster.AnnounceProblem(string(r.hostProblem(&stalls)))
 		}
 	}
 	return nil
 }
 
-// hostProblem samples the databases of a node that is not a read replica, and updates [Node.stalledDatabases]. It returns
+// hostProblem samples the databases of a node that is not a read replica, and updates [readiness.stalledDatabases]. It returns
 // a problem if a follower has stalled or keeps failing, because a sync then cannot count on this node.
-func (n *Node) hostProblem(stalls *health.StallDetector) api.Problem {
+func (r *readiness) hostProblem(stalls *health.StallDetector) api.Problem {
 	var stalled []string
-	defer func() { n.stalled.Store(&stalled) }()
-	if n.awaitsVolume() && n.roles.Session() == nil { // also without a primary; see yieldsForVolume
+	defer func() { r.stalled.Store(&stalled) }()
+	if r.awaitsVolume() && r.roles.Session() == nil { // also without a primary; see yieldsForVolume
 		return api.ProblemNotReady
 	}
-	switch n.roles.Primary() {
+	switch r.roles.Primary() {
 	case "": // The time without a primary neither counts as a stall nor ends one.
 		return ""
-	case n.cluster.Self():
-		stalled = stalls.Observe(n.captureBacklogs(), problemInterval)
+	case r.cluster.Self():
+		stalled = stalls.Observe(r.captureBacklogs(), problemInterval)
 		return ""
 	}
-	behind, failing := n.backlogs(time.Now())
+	behind, failing := r.backlogs(time.Now())
 	stalled = stalls.Observe(behind, problemInterval)
 	if failing || len(stalled) > 0 {
 		return api.ProblemNotReady
@@ -58,9 +58,9 @@ func (n *Node) hostProblem(stalls *health.StallDetector) api.Problem {
 }
 
 // backlogs returns the cluster's databases that are behind on this follower, and whether one of them keeps failing.
-func (n *Node) backlogs(now time.Time) (all []health.Backlog, failing bool) {
-	for _, name := range n.cfg.Taken(n.cluster.State().Databases) {
-		d := n.databases.Known(name)
+func (r *readiness) backlogs(now time.Time) (all []health.Backlog, failing bool) {
+	for _, name := range r.cfg.Taken(r.cluster.State().Databases) {
+		d := r.databases.Known(name)
 		if d == nil {
 			all = append(all, health.Backlog{Name: name, Preparing: true})
 			continue
@@ -77,8 +77,8 @@ func (n *Node) backlogs(now time.Time) (all []health.Backlog, failing bool) {
 			all = append(all, b)
 		}
 	}
-	if session := n.follower.FollowerSession(); session != nil {
-		for _, name := range session.MissingFrom(n.cluster.State()) {
+	if session := r.follower.FollowerSession(); session != nil {
+		for _, name := range session.MissingFrom(r.cluster.State()) {
 			all = append(all, health.Backlog{Name: name})
 		}
 	}
@@ -86,8 +86,8 @@ func (n *Node) backlogs(now time.Time) (all []health.Backlog, failing bool) {
 }
 
 // captureBacklogs returns the databases in which this primary has commits that it has not captured.
-func (n *Node) captureBacklogs() (all []health.Backlog) {
-	for _, d := range n.databases.All() {
+func (r *readiness) captureBacklogs() (all []health.Backlog) {
+	for _, d := range r.databases.All() {
 		if b, behind := d.CaptureBacklog(); behind {
 			all = append(all, b)
 		}
@@ -96,26 +96,26 @@ func (n *Node) captureBacklogs() (all []health.Backlog) {
 }
 
 // stalledDatabases returns the databases that were behind and made no progress at the last sample.
-func (n *Node) stalledDatabases() []string {
-	if names := n.stalled.Load(); names != nil {
+func (r *readiness) stalledDatabases() []string {
+	if names := r.stalled.Load(); names != nil {
 		return *names
 	}
 	return nil
 }
 
 // replicaProblem returns the most fundamental reason why this read replica does not serve current data, or "".
-func (n *Node) replicaProblem() api.Problem {
-	if n.cluster.NoInbound() {
+func (r *readiness) replicaProblem() api.Problem {
+	if r.cluster.NoInbound() {
 		return api.ProblemUnreachable
 	}
-	all, notCreated := n.conditions()
-	if err := n.ready(all, notCreated); err != nil {
+	all, notCreated := r.conditions()
+	if err := r.ready(all, notCreated); err != nil {
 		// A database that the application has not created yet is not this replica's problem.
 		if e, ok := errors.AsType[*api.Error](err); !ok || len(e.Unmade) == 0 {
 			return api.ProblemNotReady
 		}
 	}
-	if err := health.Current(n.withStrayFiles(all), problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
+	if err := health.Current(r.withStrayFiles(all), problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
 		return api.ProblemLagging
 	}
 	return ""

@@ -396,9 +396,9 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	}
 	n.deployer.Handle()
 	n.tasks = once.OpenLocal(n.cfg.DataDir, n.cluster.ID(), n.log)
-	server := httpapi.New(httpapi.Config{Backend: httpBackend{n}, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
+	server := httpapi.New(httpapi.Config{Backend: newHTTPBackend(n), Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log, Accept: n.accept, OnPrimary: n.app.Commands.Serve,
-		ClusterStatus: n.overviews.ClusterStatus, Health: n.replicaHealth, CheckSQLSize: n.sql.CheckSize, SQLBudget: n.sql.Bodies,
+		ClusterStatus: n.overviews.ClusterStatus, Health: n.readiness.replicaHealth, CheckSQLSize: n.sql.CheckSize, SQLBudget: n.sql.Bodies,
 		HostNames: []string{n.cfg.HTTP, n.cfg.Advertise}, MetricsNameTenants: n.cfg.DBDir != "",
 		Access: &n.http.Access, SQL: n.sql, CORSOrigins: n.cfg.HTTPCORSOrigins, TLS: secure, DialPrimary: n.dialPrimary})
 	defer n.guard.start()()
@@ -486,7 +486,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.overviews.RefreshRestorable(ctx) })
 	group.Go(func() error { return n.handOverForArchive(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
-	group.Go(func() error { return n.announceProblems(ctx) })
+	group.Go(func() error { return n.readiness.announceProblems(ctx) })
 	group.Go(func() error { n.watchSchemas(ctx); return nil })
 	group.Go(func() error { return n.verifier.RepeatFindings(ctx) })
 	if n.cfg.ArchiveFailover > 0 {

@@ -86,11 +86,11 @@ func (n *Node) logReplicaPaths(ctx context.Context) {
 func (n *Node) settled() bool {
 	switch n.roles.Reported() {
 	case api.Role(cluster.RolePrimary):
-		err := n.Ready()
+		err := n.readiness.Ready()
 		unready, ok := errors.AsType[*api.Error](err)
 		return err == nil || ok && len(unready.Unmade) > 0
 	case api.Role(cluster.RoleFollower), api.RoleWitness:
-		return n.Ready() == nil
+		return n.readiness.Ready() == nil
 	}
 	return false
 }

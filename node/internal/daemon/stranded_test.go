@@ -44,7 +44,7 @@ func (l *plannedLife) strand(names ...string) *lifeHost {
 	l.hosts[2].start()
 	l.await("another primary", func() bool { return l.primary != nil && l.primary != h })
 	h.start()
-	l.await("the former primary is ready", func() bool { return h.node() != nil && h.node().Ready() == nil })
+	l.await("the former primary is ready", func() bool { return h.node() != nil && h.node().readiness.Ready() == nil })
 	l.awaitProblems(health.KindDatabase)
 	return h
 }

@@ -129,7 +129,7 @@ func testTenantsAreIndependent(t *testing.T) {
 		})
 	}
 	follower.awaitReady()
-	probes := httpapi.New(httpapi.Config{Backend: follower.node.Load(), Health: follower.node.Load().replicaHealth}).Handler()
+	probes := httpapi.New(httpapi.Config{Backend: newHTTPBackend(follower.node.Load()), Health: follower.node.Load().readiness.replicaHealth}).Handler()
 	follower.waitFor("/replica to pass", func() bool {
 		w := httptest.NewRecorder()
 		probes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/replica?max_lag=1m", nil))

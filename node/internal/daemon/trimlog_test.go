@@ -40,7 +40,7 @@ func TestLogDoesNotFillASmallDisk(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "other.db")
 	dbtest.SQLite(t, other, "CREATE TABLE t(v)")
 	r := start(t, Config{Name: "n1", DataDir: data, Databases: []Database{{Path: path}, {Path: other}}})
-	testenv.Eventually(t, "ready", func() bool { n := r.node.Load(); return n != nil && n.Ready() == nil })
+	testenv.Eventually(t, "ready", func() bool { n := r.node.Load(); return n != nil && n.readiness.Ready() == nil })
 	n, app := r.node.Load(), dbtest.NewApplication(t, path)
 	dbtest.NewApplication(t, other).Run("INSERT INTO t VALUES(1);")
 	_, err := n.databases.Known("other").Flush(t.Context())
