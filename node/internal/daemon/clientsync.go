@@ -7,10 +7,15 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/internal/core/confirm"
 	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
+	"github.com/lsnode/lsnode/internal/core/replication"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/handover"
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
@@ -25,42 +30,54 @@ func newHTTPBackend(n *Node) httpBackend { return httpBackend{n, &n.readiness} }
 // Sync implements [httpapi.Backend]. Its error is a [*confirm.Failure]. If the request names the file of another database,
 // Sync applies to that database instead.
 func (b httpBackend) Sync(ctx context.Context, name string) (api.Synced, error) {
-	name = b.databaseOf(confirm.FileOf(ctx), name)
+	name = b.commits.databaseOf(confirm.FileOf(ctx), name)
 	synced, err := b.confirmer.SyncOnceAdopted(ctx, name)
 	if err != nil {
-		return synced, &confirm.Failure{Err: err, Evidence: b.evidence(name, err)}
+		return synced, &confirm.Failure{Err: err, Evidence: b.commits.evidence(name, err)}
 	}
-	synced.File = b.fileID(name)
+	synced.File = b.commits.fileID(name)
 	return synced, nil
 }
 
+// commitChecker finds out whether an application's commit is durable, also if a switchover has interrupted its sync.
+type commitChecker struct {
+	cluster   *cluster.Cluster
+	registry  *catalog.Registry
+	databases *catalog.Set
+	confirmer *replication.Syncer
+	handover  *handover.Coordinator
+	roles     *role.Roles
+
+	fileOwners catalog.FileOwners
+}
+
 // fileID returns the [confirm.FileID] of a database's file.
-func (n *Node) fileID(name string) string {
-	path, _ := n.databases.Registry.Lookup(name)
+func (c *commitChecker) fileID(name string) string {
+	path, _ := c.databases.Registry.Lookup(name)
 	return confirm.FileID(path)
 }
 
 // databaseOf returns the replicated database that has the given file. It returns expected if there is none.
-func (n *Node) databaseOf(file confirm.File, expected string) string {
-	if file.ID == "" || file.ID == n.fileID(expected) {
+func (c *commitChecker) databaseOf(file confirm.File, expected string) string {
+	if file.ID == "" || file.ID == c.fileID(expected) {
 		return expected
 	}
-	if n.roles.Session() != nil {
-		n.databases.Discover() // The commit may have created the file.
+	if c.roles.Session() != nil {
+		c.databases.Discover() // The commit may have created the file.
 	}
-	if name := n.fileOwners.NameOf(n.registry, file); name != "" && !n.databases.Unregistered(name) {
+	if name := c.fileOwners.NameOf(c.registry, file); name != "" && !c.databases.Unregistered(name) {
 		return name
 	}
 	return expected
 }
 
 // confirmCommit waits until the commit with the given start is durable on a quorum, and returns a bookmark that covers it.
-func (n *Node) confirmCommit(ctx context.Context, name string, start time.Time) (string, error) {
+func (c *commitChecker) confirmCommit(ctx context.Context, name string, start time.Time) (string, error) {
 	var synced api.Synced
 	handedOver, err := confirm.Await(ctx, start, func() confirm.Response {
 		r := confirm.Response{Sent: time.Now()}
-		if synced, r.Err = n.confirmer.SyncOnceAdopted(ctx, name); r.Err != nil {
-			r.Evidence = n.evidence(name, r.Err)
+		if synced, r.Err = c.confirmer.SyncOnceAdopted(ctx, name); r.Err != nil {
+			r.Evidence = c.evidence(name, r.Err)
 		}
 		r.OpenMS = synced.OpenMS
 		r.Received = time.Now()
@@ -78,14 +95,14 @@ func (n *Node) confirmCommit(ctx context.Context, name string, start time.Time) 
 }
 
 // evidence returns what this node knows about a database's commits after a sync has failed with err.
-func (n *Node) evidence(name string, err error) confirm.Evidence {
-	d := n.databases.Known(name)
+func (c *commitChecker) evidence(name string, err error) confirm.Evidence {
+	d := c.databases.Known(name)
 	if d == nil {
 		return confirm.Evidence{}
 	}
 	// In the opposite order, both checks could miss a switchover that completes between them.
-	pending := n.outcomePending(d, err)
-	if period := n.handedOver(d); period != nil {
+	pending := c.outcomePending(d, err)
+	if period := c.handedOver(d); period != nil {
 		return confirm.Evidence{HandedOver: period}
 	}
 	return confirm.Evidence{Pending: pending}
@@ -93,8 +110,8 @@ func (n *Node) evidence(name string, err error) confirm.Evidence {
 
 // outcomePending reports whether a sync may have failed only because this primary is opening or handing over the
 // database. A file is writable shortly before its capture starts, and fenced shortly before its handover is recorded.
-func (n *Node) outcomePending(d *database.Database, err error) bool {
-	term := n.roles.Session()
+func (c *commitChecker) outcomePending(d *database.Database, err error) bool {
+	term := c.roles.Session()
 	if term == nil {
 		return false
 	}
@@ -107,18 +124,18 @@ func (n *Node) outcomePending(d *database.Database, err error) bool {
 
 // handedOver returns the period whose commits the last switchover has put on a quorum, or nil. Package confirm explains
 // why that is safe.
-func (n *Node) handedOver(d *database.Database) *confirm.Period {
+func (c *commitChecker) handedOver(d *database.Database) *confirm.Period {
 	end, from, until, ok := d.Handover.Period()
 	if !ok {
 		return nil
 	}
-	successor, ok := n.handover.QuorumPartner(uint64(end.Epoch))
+	successor, ok := c.handover.QuorumPartner(uint64(end.Epoch))
 	if !ok {
 		return nil
 	}
 	now := dbfile.Clock()
 	return &confirm.Period{
 		StartedAgo: time.Duration(now - from), EndedAgo: time.Duration(now - until), File: confirm.FileID(d.Path),
-		Bookmark: end.Bookmark(), TXID: end.TXID.String(), Nodes: n.roles.NodeNames([]string{n.cluster.Self(), successor}),
+		Bookmark: end.Bookmark(), TXID: end.TXID.String(), Nodes: c.roles.NodeNames([]string{c.cluster.Self(), successor}),
 	}
 }

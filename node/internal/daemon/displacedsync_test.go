@@ -147,7 +147,7 @@ func TestSyncsConfirmNoCommitFromBeforeAReplacement(t *testing.T) {
 	if _, err := n.Confirm(t.Context(), "app", begun); err == nil {
 		t.Error("the extension's request confirmed the lost commit")
 	}
-	if _, err := n.confirmCommit(t.Context(), "app", started); err == nil {
+	if _, err := n.commits.confirmCommit(t.Context(), "app", started); err == nil {
 		t.Error("the driver's request confirmed the lost commit")
 	}
 	synced, err := newHTTPBackend(n).Sync(t.Context(), "app")
@@ -159,6 +159,6 @@ func TestSyncsConfirmNoCommitFromBeforeAReplacement(t *testing.T) {
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(3)")
 	_, err = n.Confirm(t.Context(), "app", begun)
 	testenv.Must(t, err)
-	_, err = n.confirmCommit(t.Context(), "app", started)
+	_, err = n.commits.confirmCommit(t.Context(), "app", started)
 	testenv.Must(t, err)
 }

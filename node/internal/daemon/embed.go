@@ -185,12 +185,12 @@ func (r *Running) Sync(ctx context.Context, database string) (bookmark string, e
 		synced, err := n.confirmer.SyncOnceAdopted(ctx, database)
 		return synced.Bookmark, err
 	}
-	if other := n.databaseOf(confirm.FileOf(ctx), database); other != database {
-		if _, err := n.confirmCommit(ctx, other, start); err != nil {
+	if other := n.commits.databaseOf(confirm.FileOf(ctx), database); other != database {
+		if _, err := n.commits.confirmCommit(ctx, other, start); err != nil {
 			return "", err
 		}
 	}
-	return n.confirmCommit(ctx, database, start)
+	return n.commits.confirmCommit(ctx, database, start)
 }
 
 // Wait implements node.Running.Wait.

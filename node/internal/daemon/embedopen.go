@@ -81,7 +81,7 @@ func (r *Running) awaitCommit(ctx context.Context, name string) error {
 	if _, err := r.Sync(ctx, name); err != nil {
 		return err
 	}
-	if confirm.FileOf(ctx).DiffersFrom(r.node.Load().fileID(name)) {
+	if confirm.FileOf(ctx).DiffersFrom(r.node.Load().commits.fileID(name)) {
 		return fmt.Errorf("sync %s: the connection's file was replaced, so the database may lack the commit: %w", name, api.ErrUnconfirmed)
 	}
 	return nil

@@ -36,7 +36,6 @@ type Node struct {
 	cluster    *cluster.Cluster
 	registry   *catalog.Registry
 	databases  *catalog.Set
-	fileOwners catalog.FileOwners
 	strays     *stray.Tracker
 	unserved   *extension.Unserved // nil with --extension
 	disks      *disk.Disks
@@ -88,4 +87,5 @@ type Node struct {
 	hooks     hookQueue
 	guard     guardMonitor
 	readiness readiness
+	commits   commitChecker
 }

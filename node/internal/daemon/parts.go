@@ -7,4 +7,6 @@ func (n *Node) assembleParts() {
 	n.readiness = readiness{follower: n.follower, cfg: &n.cfg, cluster: n.cluster, registry: n.registry,
 		databases: n.databases, strays: n.strays, disks: n.disks, shared: n.shared, roles: n.roles, caughtUp: &n.caughtUp,
 		awaitsVolume: n.awaitsVolume}
+	n.commits = commitChecker{cluster: n.cluster, registry: n.registry, databases: n.databases, confirmer: n.confirmer,
+		handover: &n.handover, roles: n.roles}
 }
