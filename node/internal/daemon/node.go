@@ -49,7 +49,6 @@ type Node struct {
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 
-	claims   dbfile.PathClaims
 	pulls    *replication.PullService
 	notifier systemd.Notifier
 
@@ -88,4 +87,5 @@ type Node struct {
 	guard     guardMonitor
 	readiness readiness
 	commits   commitChecker
+	paths     hostPaths
 }

@@ -9,4 +9,5 @@ func (n *Node) assembleParts() {
 		awaitsVolume: n.awaitsVolume}
 	n.commits = commitChecker{cluster: n.cluster, registry: n.registry, databases: n.databases, confirmer: n.confirmer,
 		handover: &n.handover, roles: n.roles}
+	n.paths = hostPaths{cfg: &n.cfg, cluster: n.cluster, databases: n.databases}
 }

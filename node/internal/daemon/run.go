@@ -206,7 +206,7 @@ func (n *Node) newShared() *dbfile.Shared {
 		NodeName:    cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
 		UnfenceLimiter: make(dbfile.Limiter, dbfile.UnfenceSlots), AwaitCPU: maxprocs.NewPacer().Wait, Backlogged: maxprocs.Backlogged,
 		// Only databases call these functions, and open creates no database.
-		OriginalMode: n.originalMode,
+		OriginalMode: n.paths.originalMode,
 		FirstTXID:    func(name string) walstream.TXID { return n.cluster.State().Deleted[name].TXID + 1 },
 		Supersedes:   func(name string) bool { return n.strays.Supersedes(name) },
 		StaleIndexes: new(dbfile.StaleIndexes),
@@ -255,31 +255,16 @@ func (n *Node) assemble(seals *sealed.Keys, execEnv []string, stores archiving.S
 	n.handover = handover.Coordinator{Node: n.handoverNeeds()}
 }
 
-// claimPaths claims the configured database paths. It fails if this node is about to join with a path that another
-// node uses. A member starts anyway, and refuses only that database.
-func (n *Node) claimPaths() error {
-	n.claims = dbfile.PathClaims{}
-	if n.cfg.Witness {
-		return nil
-	}
-	for _, db := range n.cfg.Databases {
-		if err := n.claims.Add(db.Path, n.cluster.Self()); err != nil && n.cluster.Fresh() && len(n.cfg.Peers) > 0 {
-			return err
-		}
-	}
-	return nil
-}
-
 // enterCluster joins or bootstraps a cluster if this node is not a member yet, and then registers the
 // node's RPC handlers.
 func (n *Node) enterCluster(ctx context.Context) (err error) {
 	n.logStartup()
 	n.databases.RecreateLinks()
-	if err := n.claimPaths(); err != nil {
+	if err := n.paths.claim(); err != nil {
 		return err
 	}
 	if n.cluster.Fresh() {
-		if err := errors.Join(n.http.checkPortsFree(), n.checkAccess(ctx)); err != nil {
+		if err := errors.Join(n.http.checkPortsFree(), n.paths.checkAccess(ctx)); err != nil {
 			return err
 		}
 		if len(n.cfg.Peers) > 0 {
@@ -324,7 +309,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	n.recordPaths()
+	n.paths.record()
 	n.databases.RememberPaths()
 	if n.cfg.NATS != "" {
 		if err := n.stream.OpenSealer(); err != nil {
@@ -354,7 +339,7 @@ func (n *Node) registerHandlers() error {
 	n.handover.Handle(n.cluster.Server)
 	n.cluster.Server.Handle(methodWritable, member.Method(n.handleWritable))
 	n.cluster.Server.Handle(role.MethodLatest, member.Method(n.roles.HandleLatest))
-	n.cluster.Server.Handle(methodFileMode, member.Method(n.handleFileMode))
+	n.cluster.Server.Handle(methodFileMode, member.Method(n.paths.handleFileMode))
 	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)
@@ -439,7 +424,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		err := n.cluster.Run(runCtx, n.clusterData())
 		if errors.Is(err, cluster.ErrRemoved) {
 			n.logRemoval()
-			n.forgetPaths()
+			n.paths.forget()
 			return nil
 		}
 		return err
@@ -508,7 +493,7 @@ func (n *Node) close() error {
 	var errs []error
 	ctx, cancel := context.WithTimeout(context.Background(), n.handover.CloseTimeout())
 	defer cancel()
-	defer n.claims.Release()
+	defer n.paths.claims.Release()
 	fence := n.handover.EndingWrites() && !n.cluster.SoleVoter()
 	sole := n.cluster != nil && n.cluster.Raft != nil && n.cluster.SoleVoter() // a failed start may lack either
 	// This node may be reading its database files so that another node can compare them with its own. Cancel
