@@ -66,7 +66,7 @@ func (n *Node) Status(context.Context) api.Status {
 		ElectionError: n.cluster.ElectionError(), Stalled: n.readiness.stalledDatabases(), Unjudged: unjudged,
 		BrokenLinks: n.links.Broken(), Application: n.app.Faults(), LockedOut: n.shared.StaleIndexes.Holders(),
 		DownTargets: n.proxies.DownTargets(), Names: n.names.Names(), Config: &n.cfg, ClockJump: n.shared.Clock.CheckJump(),
-		SchemaErrors: n.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
+		SchemaErrors: n.upkeep.schemaErrors(), Replaced: n.archives().Replacement(), ReadsNeedPrimary: n.proxies.ReadsNeedPrimary(),
 		BadGateways: n.proxies.BadGateways(), FailedReleases: n.settings.FailedReleases(),
 		Renamed: n.databases.Renamed(), Skipped: n.databases.SkippedInUse(),
 		RecoveredReplica:  n.recoveredReplica,

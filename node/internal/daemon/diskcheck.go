@@ -13,9 +13,9 @@ const diskCheckRest = 9
 
 // checkDisks compares databases with the disk after a kill or a failed fsync, until ctx is done. A sync does that itself
 // if it comes first, but an idle database must be repaired too before Linux evicts its unwritten pages.
-func (n *Node) checkDisks(ctx context.Context) {
+func (u *upkeep) checkDisks(ctx context.Context) {
 	for backoff.Until(ctx, coalesce.After(housekeepingInterval)) {
-		for _, d := range n.databases.All() {
+		for _, d := range u.databases.All() {
 			if !d.Disk.Pending() {
 				continue
 			}

@@ -18,16 +18,16 @@ const (
 
 // syncChangedFiles limits the commits that a power failure of the primary can undo on its followers. A node without
 // followers leaves the fsyncs to its archiver and to SQLite. It runs until ctx is done.
-func (n *Node) syncChangedFiles(ctx context.Context) {
+func (u *upkeep) syncChangedFiles(ctx context.Context) {
 	for backoff.Until(ctx, coalesce.After(fsyncInterval)) {
-		if n.roles.Session() == nil || len(n.cluster.State().Nodes) < 2 || !n.shared.FileMayOverrideLog() {
+		if u.roles.Session() == nil || len(u.cluster.State().Nodes) < 2 || !u.shared.FileMayOverrideLog() {
 			continue
 		}
 		began := time.Now()
 		var group errgroup.Group
 		group.SetLimit(fsyncConcurrency)
-		for _, name := range n.shared.Unsynced.Names() {
-			if d := n.databases.Known(name); d != nil && ctx.Err() == nil {
+		for _, name := range u.shared.Unsynced.Names() {
+			if d := u.databases.Known(name); d != nil && ctx.Err() == nil {
 				group.Go(func() error { d.SyncChanged(ctx); return nil })
 			}
 		}

@@ -88,4 +88,5 @@ type Node struct {
 	readiness readiness
 	commits   commitChecker
 	paths     hostPaths
+	upkeep    upkeep
 }

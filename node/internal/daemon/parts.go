@@ -10,4 +10,6 @@ func (n *Node) assembleParts() {
 	n.commits = commitChecker{cluster: n.cluster, registry: n.registry, databases: n.databases, confirmer: n.confirmer,
 		handover: &n.handover, roles: n.roles}
 	n.paths = hostPaths{cfg: &n.cfg, cluster: n.cluster, databases: n.databases}
+	n.upkeep = upkeep{cfg: &n.cfg, log: n.log, cluster: n.cluster, databases: n.databases, disks: n.disks, shared: n.shared,
+		roles: n.roles, archive: n.archive}
 }

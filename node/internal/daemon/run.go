@@ -454,9 +454,9 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 		group.Go(func() error { return n.unserved.Run(ctx) })
 	}
 	group.Go(func() error { return n.shared.Watcher.Run(ctx) })
-	group.Go(func() error { return n.housekeeping(ctx) })
-	group.Go(func() error { n.checkDisks(ctx); return nil })
-	group.Go(func() error { n.syncChangedFiles(ctx); return nil })
+	group.Go(func() error { return n.upkeep.housekeeping(ctx) })
+	group.Go(func() error { n.upkeep.checkDisks(ctx); return nil })
+	group.Go(func() error { n.upkeep.syncChangedFiles(ctx); return nil })
 	group.Go(func() error { return n.app.Announce(ctx) })
 	group.Go(func() error { return n.app.WatchService(ctx) })
 	group.Go(func() error { return n.databases.WatchQuarantine(ctx) })
@@ -472,7 +472,7 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.handOverForArchive(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
 	group.Go(func() error { return n.readiness.announceProblems(ctx) })
-	group.Go(func() error { n.watchSchemas(ctx); return nil })
+	group.Go(func() error { n.upkeep.watchSchemas(ctx); return nil })
 	group.Go(func() error { return n.verifier.RepeatFindings(ctx) })
 	if n.cfg.ArchiveFailover > 0 {
 		group.Go(func() error { n.newArchiveFailover().Run(ctx); return nil })
@@ -511,7 +511,7 @@ func (n *Node) close() error {
 		n.archives().Close()
 	}
 	if sole {
-		errs = append(errs, n.leaveWALs(n.handover.EndingWrites()))
+		errs = append(errs, n.upkeep.leaveWALs(n.handover.EndingWrites()))
 	}
 	for _, d := range n.databases.All() {
 		closeDatabase := d.Close

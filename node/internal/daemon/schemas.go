@@ -9,13 +9,13 @@ import (
 
 // watchSchemas checks that SQLite can parse each database's schema, until ctx is done. A read replica leaves that to the
 // other hosts, which have the same schemas.
-func (n *Node) watchSchemas(ctx context.Context) {
-	if n.cfg.Nonvoter {
+func (u *upkeep) watchSchemas(ctx context.Context) {
+	if u.cfg.Nonvoter {
 		return
 	}
 	for backoff.Until(ctx, coalesce.After(problemInterval)) {
-		for _, d := range n.databases.All() {
-			if n.shared.ChangingEpoch() { // a failover changes the version of every schema
+		for _, d := range u.databases.All() {
+			if u.shared.ChangingEpoch() { // a failover changes the version of every schema
 				break
 			}
 			d.Schema.Poll(ctx)
@@ -24,9 +24,9 @@ func (n *Node) watchSchemas(ctx context.Context) {
 }
 
 // schemaErrors returns SQLite's error for each database whose schema it cannot parse.
-func (n *Node) schemaErrors() map[string]error {
+func (u *upkeep) schemaErrors() map[string]error {
 	errs := map[string]error{}
-	for _, d := range n.databases.All() {
+	for _, d := range u.databases.All() {
 		if err := d.Schema.Err(); err != nil {
 			errs[d.Name] = err
 		}

@@ -26,7 +26,7 @@ func TestTrimRetainsUnarchivedCommits(t *testing.T) {
 		_, err := n.Sync(t.Context(), "app")
 		testenv.Must(t, err)
 	}
-	n.trimLog(t.Context())
+	n.upkeep.trimLog(t.Context())
 	if first := n.shared.TXLog.First("app"); first.Compare(before) > 0 {
 		t.Errorf("the log starts at %s, but the archive ends at or before %s", first, before)
 	}

@@ -17,25 +17,25 @@ import (
 //
 // Until a replica is flushed to disk, it needs the log to recover from a power loss. So trimLog flushes the
 // replicas first. If that fails, it still enforces --log-bytes, because the disk may be full.
-func (n *Node) trimLog(ctx context.Context) {
-	log, dir := n.shared.TXLog, filepath.Join(n.cfg.DataDir, "log")
+func (u *upkeep) trimLog(ctx context.Context) {
+	log, dir := u.shared.TXLog, filepath.Join(u.cfg.DataDir, "log")
 	// The log's share is at least half of the free space, so it rarely has to be measured.
-	if !log.Exceeds(space.Limit(dir, 0, n.cfg.LogBytes)) {
+	if !log.Exceeds(space.Limit(dir, 0, u.cfg.LogBytes)) {
 		return
 	}
-	limit := space.Limit(dir, directoryBytes(dir), n.cfg.LogBytes)
+	limit := space.Limit(dir, directoryBytes(dir), u.cfg.LogBytes)
 	if !log.Exceeds(limit) {
 		return
 	}
-	hardLimit, archived, needs := n.cfg.LogBytes, n.archives().ArchivedTXIDs(), map[string]logNeeds{}
-	for _, d := range n.databases.All() {
+	hardLimit, archived, needs := u.cfg.LogBytes, u.archive.Load().ArchivedTXIDs(), map[string]logNeeds{}
+	for _, d := range u.databases.All() {
 		// Check before the flush, which misses the commits of a hold that ends meanwhile.
 		if d.HeldBack() {
 			hardLimit = 0 // Acknowledged commits are only in the log for a few seconds.
 		}
 		flushed, err := d.SyncForTrim(ctx)
 		if err != nil && ctx.Err() == nil {
-			n.log.Warn("cannot sync a database before trimming its log", "database", d.Name, "error", err)
+			u.log.Warn("cannot sync a database before trimming its log", "database", d.Name, "error", err)
 		}
 		committed, _ := d.Progress.Committed()
 		shared, _ := log.At(d.Name, min(committed.TXID, archived(d.Name))) // zero if the log starts later
@@ -44,21 +44,21 @@ func (n *Node) trimLog(ctx context.Context) {
 	dropped, err := log.Trim(func(db string) walstream.Position {
 		need, known := needs[db]
 		// All databases share the segments, so one that is unregistered or no longer selected by --take must not pin them.
-		if !known && (n.cfg.Nonvoter || n.databases.Registry.Detached(db)) {
+		if !known && (u.cfg.Nonvoter || u.databases.Registry.Detached(db)) {
 			need = logNeeds{log.Last(db), log.Last(db)}
 		}
 		return need.keepAfter(log.Exceeds(limit), log.Exceeds(limit+limit/2))
 	}, hardLimit)
 	if err != nil {
-		n.log.Error("cannot trim the log", "error", err)
+		u.log.Error("cannot trim the log", "error", err)
 	}
 	for _, d := range dropped {
-		n.log.Info("dropped old transactions from the log", "database", d.Database, "from", d.From, "to", d.To)
+		u.log.Info("dropped old transactions from the log", "database", d.Database, "from", d.From, "to", d.To)
 		d.Early = true // Only size makes this node drop transactions.
-		n.archives().CountEarlyDrops(d)
-		if b := n.databases.Known(d.Database); b != nil {
+		u.archive.Load().CountEarlyDrops(d)
+		if b := u.databases.Known(d.Database); b != nil {
 			if err := b.FlushTable(context.Background()); err != nil {
-				n.log.Warn("cannot flush page checksums", "database", d.Database, "error", err)
+				u.log.Warn("cannot flush page checksums", "database", d.Database, "error", err)
 			}
 		}
 	}
@@ -66,13 +66,13 @@ func (n *Node) trimLog(ctx context.Context) {
 
 // archiveRenewals starts the uploads that the archiver has deferred after a failover, once other databases have filled
 // a quarter of the log. If the log dropped those transactions, every idle database would need a new snapshot.
-func (n *Node) archiveRenewals() {
-	r := n.roles.Session()
+func (u *upkeep) archiveRenewals() {
+	r := u.roles.Session()
 	if r == nil || r.Archiver == nil {
 		return
 	}
-	limit := space.Limit(n.cfg.DataDir, 0, n.cfg.LogBytes) / 4
-	for _, d := range n.databases.All() {
+	limit := space.Limit(u.cfg.DataDir, 0, u.cfg.LogBytes) / 4
+	for _, d := range u.databases.All() {
 		h := d.SchemaRenewal.Load()
 		if h == nil || h.Post.Epoch != r.Epoch {
 			continue
@@ -81,7 +81,7 @@ func (n *Node) archiveRenewals() {
 		if !slices.ContainsFunc(all, func(s archiver.Status) bool { return s.TXID < h.Post.TXID }) {
 			d.SchemaRenewal.CompareAndSwap(h, nil)
 		} else if slices.ContainsFunc(all, func(s archiver.Status) bool { return s.Transactions > 0 }) &&
-			n.shared.TXLog.Grown(d.Name, h.Pre) > limit {
+			u.shared.TXLog.Grown(d.Name, h.Pre) > limit {
 			r.Archiver.Database(d.Name).Touch(0)
 		}
 	}

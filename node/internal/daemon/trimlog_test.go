@@ -51,7 +51,7 @@ func TestLogDoesNotFillASmallDisk(t *testing.T) {
 		_, err := n.databases.Known("app").Flush(t.Context())
 		testenv.Must(t, err)
 		testenv.Eventually(t, "the log is trimmed", func() bool {
-			n.trimLog(t.Context())
+			n.upkeep.trimLog(t.Context())
 			free, _ := space.Free(data)
 			return free > size/8
 		})
