@@ -113,7 +113,7 @@ func TestApplicationCheckpointsDuringHungSnapshotUploads(t *testing.T) {
 	create("big2")
 	dbtest.Within(t, held.started, "the upload")
 	d, closed := n.databases.Known("big2"), make(chan struct{})
-	testenv.Must(t, n.Unregister(t.Context(), "big2"))
+	testenv.Must(t, n.registrar.Unregister(t.Context(), "big2"))
 	go func() { testenv.Eventually(t, "closing", func() bool { return !d.IsOpen() }); close(closed) }()
 	dbtest.Within(t, closed, "closing the database")
 }

@@ -327,7 +327,7 @@ func (n *Node) Follow(ctx context.Context, t cluster.FollowerTerm) error {
 		defer func() { cancel(); <-learned }()
 		go func() {
 			defer close(learned)
-			n.learnDeletions(learning, t.Primary)
+			n.registrar.learnDeletions(learning, t.Primary)
 		}()
 		// Following a database that was deleted meanwhile would replace a file at its path that has to stay.
 		select {

@@ -105,14 +105,14 @@ func testDeletedTenantsLeaveOnlyTombstones(t *testing.T) {
 			handles[names[0]+" on "+h.cfg.Name] = weak.Make(h.node.Load().databases.Known(names[0]))
 		}
 		// A loop can inspect a database after the node has closed it, and before the node has removed it.
-		testenv.Must(t, primary.node.Load().unregister(t.Context(), names[0]))
+		testenv.Must(t, primary.node.Load().registrar.unregister(t.Context(), names[0]))
 		inFollower := follower.node.Load().databases
 		follower.waitFor(names[0]+" is closed", func() bool { return inFollower.Known(names[0]) == nil })
 		inFollower.Peek(names[0])
 		var deletions sync.WaitGroup
 		for _, name := range names {
 			deletions.Go(func() {
-				if _, err := primary.node.Load().Delete(t.Context(), name); err != nil {
+				if _, err := primary.node.Load().registrar.Delete(t.Context(), name); err != nil {
 					t.Error(err)
 				}
 			})

@@ -23,9 +23,10 @@ import (
 type httpBackend struct {
 	*Node
 	*readiness
+	*registrar
 }
 
-func newHTTPBackend(n *Node) httpBackend { return httpBackend{n, &n.readiness} }
+func newHTTPBackend(n *Node) httpBackend { return httpBackend{n, &n.readiness, &n.registrar} }
 
 // Sync implements [httpapi.Backend]. Its error is a [*confirm.Failure]. If the request names the file of another database,
 // Sync applies to that database instead.

@@ -33,22 +33,22 @@ const (
 //
 // It unregisters the database first, so that its last position is final when the deletion records it. After a crash
 // between the two steps, the database is merely unregistered, and the request can be repeated.
-func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err error) {
+func (g *registrar) Delete(ctx context.Context, name string) (_ api.Deleted, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("delete %s: %w", name, toAPIError(err))
 		}
 	}()
-	r, err := n.roles.Serving(ctx)
+	r, err := g.roles.Serving(ctx)
 	if err != nil {
 		return api.Deleted{}, err
 	}
-	s := n.cluster.State()
+	s := g.cluster.State()
 	if !s.IsRegistered(name) && !s.IsUnregistered(name) {
 		return api.Deleted{}, api.ErrUnknownDatabase
 	}
 	if s.IsRegistered(name) {
-		resume, err := n.archiveLastCommits(ctx, r, name)
+		resume, err := g.archiveLastCommits(ctx, r, name)
 		defer resume()
 		if err != nil {
 			return api.Deleted{}, fmt.Errorf("%w: the archive lacks the last commits, so nothing was deleted; "+
@@ -58,29 +58,29 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 	}
 	// A concurrent request may have deleted this database already, and its name may be in use again.
 	previous := s.Deleted[name].TXID
-	if previous != n.cluster.State().Deleted[name].TXID {
+	if previous != g.cluster.State().Deleted[name].TXID {
 		return api.Deleted{}, api.ErrUnknownDatabase
 	}
-	if err := n.unregister(ctx, name); err != nil {
+	if err := g.unregister(ctx, name); err != nil {
 		return api.Deleted{}, err
 	}
 	c := state.DeleteDatabase{Name: name,
-		End: walstream.Position{Epoch: r.Epoch, TXID: max(n.shared.TXLog.Last(name).TXID, previous+1)}}
-	if previous != n.cluster.State().Deleted[name].TXID {
+		End: walstream.Position{Epoch: r.Epoch, TXID: max(g.shared.TXLog.Last(name).TXID, previous+1)}}
+	if previous != g.cluster.State().Deleted[name].TXID {
 		return api.Deleted{}, api.ErrUnknownDatabase
 	}
-	if err := n.cluster.Propose(ctx, state.Command{DeleteDatabase: &c}); err != nil {
+	if err := g.cluster.Propose(ctx, state.Command{DeleteDatabase: &c}); err != nil {
 		return api.Deleted{}, fmt.Errorf("the database is unregistered, but may not be deleted; repeat the command: %w", err)
 	}
-	n.log.Warn("deleted a database", "database", name, "incarnation", uint64(previous+1), "last_txid", uint64(c.End.TXID))
-	result := n.awaitPurges(ctx, c)
-	if err := n.markInArchive(ctx, r, name); err != nil {
+	g.log.Warn("deleted a database", "database", name, "incarnation", uint64(previous+1), "last_txid", uint64(c.End.TXID))
+	result := g.awaitPurges(ctx, c)
+	if err := g.markInArchive(ctx, r, name); err != nil {
 		result.Warning = fmt.Sprintf("the archive has not recorded the deletion yet, so a disaster recovery could restore "+
 			"the database; the primary keeps trying: %v", err)
 	}
 	result.Incarnation = (previous + 1).String()
 	if result.Archived = r.Archiver != nil; result.Archived && !s.IsRegistered(name) {
-		end := n.archivedUpTo(ctx, name, previous+1)
+		end := g.archivedUpTo(ctx, name, previous+1)
 		if result.Archived = end > 0; result.Archived && end < c.End.TXID && result.Warning == "" {
 			result.Warning = fmt.Sprintf("the archive lacks transactions %d to %d", uint64(end+1), uint64(c.End.TXID))
 		}
@@ -90,10 +90,10 @@ func (n *Node) Delete(ctx context.Context, name string) (_ api.Deleted, err erro
 
 // archivedUpTo returns the last archived transaction of an incarnation, or 0 if none was found. A database that was
 // unregistered before its deletion may never have been uploaded, or only in part.
-func (n *Node) archivedUpTo(ctx context.Context, name string, incarnation walstream.TXID) walstream.TXID {
+func (g *registrar) archivedUpTo(ctx context.Context, name string, incarnation walstream.TXID) walstream.TXID {
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
-	p, err := n.archives().FindIn(ctx, n.archives().RestoreSources(), name, restore.Target{Incarnation: incarnation}, markTimeout/2)
+	p, err := g.archive.Load().FindIn(ctx, g.archive.Load().RestoreSources(), name, restore.Target{Incarnation: incarnation}, markTimeout/2)
 	if err != nil {
 		return 0
 	}
@@ -102,7 +102,7 @@ func (n *Node) archivedUpTo(ctx context.Context, name string, incarnation walstr
 
 // markInArchive gives the archive a moment to record the registration of a name, in case the node stops next.
 // After a failure, the archiver retries and reports the error in the status.
-func (n *Node) markInArchive(ctx context.Context, r *role.Session, name string) error {
+func (g *registrar) markInArchive(ctx context.Context, r *role.Session, name string) error {
 	if r.Archiver == nil {
 		return nil
 	}
@@ -112,18 +112,18 @@ func (n *Node) markInArchive(ctx context.Context, r *role.Session, name string) 
 }
 
 // awaitPurges waits for the live permanent members to remove a deleted database, and reports where files remain.
-func (n *Node) awaitPurges(ctx context.Context, c state.DeleteDatabase) api.Deleted {
+func (g *registrar) awaitPurges(ctx context.Context, c state.DeleteDatabase) api.Deleted {
 	others, cancel := context.WithTimeout(ctx, purgeTimeout)
 	defer cancel()
-	members := slices.DeleteFunc(n.cluster.State().Permanent(), func(m state.Node) bool { return m.Witness })
+	members := slices.DeleteFunc(g.cluster.State().Permanent(), func(m state.Node) bool { return m.Witness })
 	purged := make([]catalog.Purged, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {
 		// A member that fails to respond keeps a zero result, and is reported as pending.
-		if m.ID == n.cluster.Self() {
-			all.Go(func() { purged[i], _ = n.awaitPurged(ctx, "", c) })
-		} else if n.cluster.Alive(m.ID) {
-			all.Go(func() { _ = n.cluster.Call(others, m.ID, methodPurged, c, &purged[i]) })
+		if m.ID == g.cluster.Self() {
+			all.Go(func() { purged[i], _ = g.awaitPurged(ctx, "", c) })
+		} else if g.cluster.Alive(m.ID) {
+			all.Go(func() { _ = g.cluster.Call(others, m.ID, methodPurged, c, &purged[i]) })
 		}
 	}
 	all.Wait()
@@ -139,10 +139,10 @@ func (n *Node) awaitPurges(ctx context.Context, c state.DeleteDatabase) api.Dele
 }
 
 // awaitPurged implements methodPurged.
-func (n *Node) awaitPurged(ctx context.Context, _ string, c state.DeleteDatabase) (catalog.Purged, error) {
+func (g *registrar) awaitPurged(ctx context.Context, _ string, c state.DeleteDatabase) (catalog.Purged, error) {
 	for {
-		changed := n.registry.Changed()
-		if p := n.registry.Purged(c.Name); p.End.Compare(c.End) >= 0 {
+		changed := g.registry.Changed()
+		if p := g.registry.Purged(c.Name); p.End.Compare(c.End) >= 0 {
 			return p, nil
 		}
 		select {
@@ -154,26 +154,26 @@ func (n *Node) awaitPurged(ctx context.Context, _ string, c state.DeleteDatabase
 }
 
 // handleDeletions registers the RPC methods of this file.
-func (n *Node) handleDeletions() {
-	n.cluster.Server.Handle(methodPurged, member.Method(n.awaitPurged))
-	n.cluster.Server.Handle(methodDeletions, member.Method(func(context.Context, string, member.Empty) (uint64, error) {
-		return n.cluster.State().Deletions, nil
+func (g *registrar) handleDeletions() {
+	g.cluster.Server.Handle(methodPurged, member.Method(g.awaitPurged))
+	g.cluster.Server.Handle(methodDeletions, member.Method(func(context.Context, string, member.Empty) (uint64, error) {
+		return g.cluster.State().Deletions, nil
 	}))
 }
 
 // learnDeletions sets n.caughtUp once this node's cluster state has every deletion that the primary's has. A
 // node that was down can know the primary before it has caught up with Raft.
-func (n *Node) learnDeletions(ctx context.Context, primary string) {
-	for retry := new(backoff.Backoff); n.caughtUp.Load() == nil && ctx.Err() == nil; {
+func (g *registrar) learnDeletions(ctx context.Context, primary string) {
+	for retry := new(backoff.Backoff); g.caughtUp.Load() == nil && ctx.Err() == nil; {
 		var count uint64
 		call, cancel := context.WithTimeout(ctx, purgeTimeout)
-		err := n.cluster.Call(call, primary, methodDeletions, member.Empty{}, &count)
+		err := g.cluster.Call(call, primary, methodDeletions, member.Empty{}, &count)
 		if err == nil {
-			err = n.cluster.Await(call, func(s *state.State) bool { return s.Deletions >= count })
+			err = g.cluster.Await(call, func(s *state.State) bool { return s.Deletions >= count })
 		}
 		cancel()
 		if err == nil {
-			n.caughtUp.CompareAndSwap(nil, n.cluster.State())
+			g.caughtUp.CompareAndSwap(nil, g.cluster.State())
 			return
 		}
 		retry.Wait(ctx)

@@ -135,7 +135,7 @@ func testDeleteAndReuse(t *testing.T) {
 		deletions.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, dbtest.Soon)
 			defer cancel()
-			if done, err := n.Delete(ctx, name); err != nil || !slices.Contains(done.Pending, "n3") || len(done.Kept) > 0 {
+			if done, err := n.registrar.Delete(ctx, name); err != nil || !slices.Contains(done.Pending, "n3") || len(done.Kept) > 0 {
 				t.Errorf("delete %s: %+v, %v", name, done, err)
 			}
 		})
@@ -147,7 +147,7 @@ func testDeleteAndReuse(t *testing.T) {
 			t.Errorf("left after the deletion: %v", left)
 		}
 	}
-	if _, err := n.Delete(ctx, "gone"); !errors.Is(err, api.ErrUnknownDatabase) {
+	if _, err := n.registrar.Delete(ctx, "gone"); !errors.Is(err, api.ErrUnknownDatabase) {
 		t.Errorf("deleting again: %v", err)
 	}
 	primary.create("reused", 1024, 3)
@@ -211,13 +211,13 @@ func testRecoveryLeavesOutRemovedDatabases(t *testing.T) {
 	}
 	ctx, n := t.Context(), lost.node.Load()
 	for _, name := range []string{"again", "expired", "reused", "unregistered"} {
-		testenv.Must(t, n.Unregister(ctx, name))
+		testenv.Must(t, n.registrar.Unregister(ctx, name))
 	}
 	for _, name := range []string{"deleted", "reused"} {
-		_, err := n.Delete(ctx, name)
+		_, err := n.registrar.Delete(ctx, name)
 		testenv.Must(t, err)
 	}
-	testenv.Must(t, n.Register(ctx, "again", lost.path("again")))
+	testenv.Must(t, n.registrar.Register(ctx, "again", lost.path("again")))
 	lost.create("reused", 1024, 2)
 	lost.stop()
 	for _, name := range []string{"broken", "expired"} {
@@ -256,7 +256,7 @@ func testDeleteKeepsNodeReady(t *testing.T) {
 		during <- n.readiness.Ready()
 		return remove(name)
 	}
-	_, err := n.Delete(t.Context(), "gone")
+	_, err := n.registrar.Delete(t.Context(), "gone")
 	testenv.Must(t, err)
 	if err := <-during; err != nil {
 		t.Errorf("not ready during the removal: %v", err)
@@ -281,7 +281,7 @@ func testDeleteRefusesWithoutTheClustersArchive(t *testing.T) {
 		s := n.settings.Status()
 		return s != nil && len(s.Differences) > 0
 	})
-	_, err := n.Delete(t.Context(), "tenant")
+	_, err := n.registrar.Delete(t.Context(), "tenant")
 	if !errors.Is(err, api.ErrRefused) {
 		t.Fatalf("Delete() = %v, want %v", err, api.ErrRefused)
 	}
@@ -301,11 +301,11 @@ func testDeleteReportsWhetherArchived(t *testing.T) {
 	for name, archived := range map[string]bool{"present": true, "absent": false} {
 		h.create(name, 4096, 1)
 		ctx, n := t.Context(), h.node.Load()
-		testenv.Must(t, n.Unregister(ctx, name))
+		testenv.Must(t, n.registrar.Unregister(ctx, name))
 		if !archived {
 			testenv.Must(t, os.RemoveAll(filepath.Join(dir, "archive", name)))
 		}
-		if done, err := n.Delete(ctx, name); err != nil || done.Archived != archived {
+		if done, err := n.registrar.Delete(ctx, name); err != nil || done.Archived != archived {
 			t.Errorf("delete %s: %+v, %v", name, done, err)
 		}
 	}
@@ -320,9 +320,9 @@ func testDeleteWarnsIfTheArchiveLacksTheDeletion(t *testing.T) {
 	h := newTenantHost(t, dir, "n1").start()
 	h.create("gone", 4096, 1)
 	ctx, n := t.Context(), h.node.Load()
-	testenv.Must(t, n.Unregister(ctx, "gone"))
+	testenv.Must(t, n.registrar.Unregister(ctx, "gone"))
 	testenv.Must(t, os.Rename(filepath.Join(dir, "archive"), filepath.Join(dir, "unmounted")))
-	if done, err := n.Delete(ctx, "gone"); err != nil || done.Warning == "" {
+	if done, err := n.registrar.Delete(ctx, "gone"); err != nil || done.Warning == "" {
 		t.Errorf("delete: %+v, %v", done, err)
 	}
 }
@@ -344,7 +344,7 @@ func testDeleteDoesNotAwaitEphemeralReplicas(t *testing.T) {
 		<-resume
 		return remove(name)
 	}
-	done, err := primary.node.Load().Delete(t.Context(), "gone")
+	done, err := primary.node.Load().registrar.Delete(t.Context(), "gone")
 	close(resume)
 	if err != nil || len(done.Pending) > 0 || done.Warning != "" {
 		t.Errorf("delete: %+v, %v", done, err)
@@ -363,8 +363,8 @@ func testUnregisterArchivesTheLastCommits(t *testing.T) {
 	ctx, n := t.Context(), h.node.Load()
 	want, err := n.databases.Known("tenant").Flush(ctx)
 	testenv.Must(t, err)
-	testenv.Must(t, n.Unregister(ctx, "tenant"))
-	if got := n.archivedUpTo(ctx, "tenant", 1); got != want.TXID {
+	testenv.Must(t, n.registrar.Unregister(ctx, "tenant"))
+	if got := n.registrar.archivedUpTo(ctx, "tenant", 1); got != want.TXID {
 		t.Errorf("the archive ends at transaction %d, want %d", got, want.TXID)
 	}
 }
@@ -381,12 +381,12 @@ func testDeletedConfiguredFileIsReplicatedAgain(t *testing.T) {
 	cfg.DBDir, cfg.Databases = "", []config.Database{{Name: "app", Path: h.path("app")}}
 	h.testNode = start(t, cfg)
 	h.create("app", 4096, 1)
-	_, err := h.node.Load().Delete(t.Context(), "app")
+	_, err := h.node.Load().registrar.Delete(t.Context(), "app")
 	if left, _ := filepath.Glob(target + "*"); err != nil || slices.Contains(left, target) {
 		t.Fatalf("delete: %v; left %v", err, left)
 	}
 	h.create("app", 4096, 2)
-	testenv.Must(t, h.node.Load().Register(t.Context(), "app", h.path("app")))
+	testenv.Must(t, h.node.Load().registrar.Register(t.Context(), "app", h.path("app")))
 }
 
 // A new host carries out every deletion in the cluster's history, and must not list all tenants for each.

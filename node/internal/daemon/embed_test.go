@@ -173,7 +173,7 @@ func TestEmbeddedNodeKeepsTheApplicationsLocks(t *testing.T) {
 			w.waitStable()
 			check("the start of "+n.cfg.Name, nil)
 		}
-		check("unregistering", w.primary().node.Load().Unregister(t.Context(), "app"))
+		check("unregistering", w.primary().node.Load().registrar.Unregister(t.Context(), "app"))
 		time.Sleep(5 * time.Second)
 		check("closing the unregistered database", nil)
 	})

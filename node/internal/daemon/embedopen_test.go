@@ -240,7 +240,7 @@ func TestOnlyOpenRecreatesADeletedTenant(t *testing.T) {
 		old := openPool(n, "shop")
 		old.SetMaxIdleConns(0)
 		testenv.Must(t, execInPool(old, "CREATE TABLE t(x)"))
-		_, err := n.node.Load().Delete(t.Context(), "shop")
+		_, err := n.node.Load().registrar.Delete(t.Context(), "shop")
 		testenv.Must(t, err)
 		n.waitFor("the removal", func() bool { return confirm.FileID(filepath.Join(cfg.DBDir, "shop.db")) == "" })
 		if err := old.Ping(); err == nil {

@@ -46,7 +46,7 @@ func TestMemoryLevelsOff(t *testing.T) {
 			time.Sleep(15 * time.Second)
 			testenv.Must(t, primary.node.Load().cluster.Switchover(t.Context(), next.node.Load().cluster.Self()))
 			time.Sleep(5 * time.Second)
-			_, err := next.node.Load().Delete(t.Context(), tenant)
+			_, err := next.node.Load().registrar.Delete(t.Context(), tenant)
 			testenv.Must(t, err)
 			time.Sleep(10 * time.Second)
 			samples = append(samples, liveHeapKiB(t, round+1))

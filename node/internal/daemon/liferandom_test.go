@@ -420,5 +420,5 @@ func (l *randomLife) delete() {
 
 func (l *randomLife) deleteDatabase(d *lifeDatabase) {
 	d.doomed = true
-	l.command("delete "+d.name, func(ctx context.Context, n *Node) error { _, err := n.Delete(ctx, d.name); return err })
+	l.command("delete "+d.name, func(ctx context.Context, n *Node) error { _, err := n.registrar.Delete(ctx, d.name); return err })
 }

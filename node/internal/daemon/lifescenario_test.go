@@ -278,7 +278,7 @@ func TestEmbeddedNodeClosesDeletedDatabase(t *testing.T) {
 		l.await("a replica", func() bool { return d.seen[h[1]] != nil })
 		d.doomed = true
 		l.await("the deletion", l.background(func(ctx context.Context) {
-			if _, err := n.Delete(ctx, d.name); err != nil {
+			if _, err := n.registrar.Delete(ctx, d.name); err != nil {
 				t.Error(err)
 			}
 		}))

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/archiving"
 	"github.com/lsnode/lsnode/internal/core/archiving/voter"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
@@ -80,13 +79,11 @@ type Node struct {
 	initial  *initial.Files
 	vote     *voter.Archive // lets the archive act as the third voter of a two-host cluster
 
-	// caughtUp is the first cluster state known to have all deletions from before this node started, or nil.
-	caughtUp atomic.Pointer[state.State]
-
 	hooks     hookQueue
 	guard     guardMonitor
 	readiness readiness
 	commits   commitChecker
 	paths     hostPaths
 	upkeep    upkeep
+	registrar registrar
 }

@@ -43,7 +43,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	}
 	defer func() { err = errors.Join(err, done()) }()
 	n.metrics.CountRoleChange(cluster.RolePrimary)
-	n.caughtUp.CompareAndSwap(nil, n.cluster.State())
+	n.registrar.caughtUp.CompareAndSwap(nil, n.cluster.State())
 	defer n.strays.BeginTerm(r.Epoch)()
 	defer n.roles.SetLease(&r.Lease)()
 	defer n.archive.Pin()()
@@ -229,7 +229,7 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		err := errOldReplicas
 		if n.others.NoneHasFile(ctx, name) {
-			err = n.reregister(ctx, name)
+			err = n.registrar.reregister(ctx, name)
 		}
 		if err != nil {
 			n.log.Warn("a new file has the name of an unregistered database and is not replicated; "+

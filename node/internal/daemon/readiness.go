@@ -34,7 +34,7 @@ type readiness struct {
 	disks        *disk.Disks
 	shared       *dbfile.Shared
 	roles        *role.Roles
-	caughtUp     *atomic.Pointer[state.State] // see [Node.caughtUp]
+	caughtUp     *atomic.Pointer[state.State] // see [registrar.caughtUp]
 	awaitsVolume func() bool
 
 	health  health.Judge

@@ -45,9 +45,9 @@ func TestRegisteredAgainContinuesLine(t *testing.T) {
 		_, err := n.Sync(ctx, "app")
 		testenv.Must(t, err)
 		first = n.shared.TXLog.Last("app")
-		testenv.Must(t, n.Unregister(ctx, "app"))
+		testenv.Must(t, n.registrar.Unregister(ctx, "app"))
 	})
-	term(func(n *Node) { testenv.Must(t, n.Register(ctx, "app", path)) })
+	term(func(n *Node) { testenv.Must(t, n.registrar.Register(ctx, "app", path)) })
 	term(func(n *Node) {
 		if line := n.cluster.State().Line(); first.IsZero() || !line.OnLine("app", first) {
 			t.Errorf("%s is not on the line %+v", first, line)

@@ -335,7 +335,7 @@ func (n *Node) registerHandlers() error {
 	}
 	n.pulls = pulls
 	n.initial.Handle()
-	n.handleDeletions()
+	n.registrar.handleDeletions()
 	n.handover.Handle(n.cluster.Server)
 	n.cluster.Server.Handle(methodWritable, member.Method(n.handleWritable))
 	n.cluster.Server.Handle(role.MethodLatest, member.Method(n.roles.HandleLatest))

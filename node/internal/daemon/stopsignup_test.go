@@ -23,7 +23,7 @@ func TestSingleVoterArchivesATenantCreatedJustBeforeItsStop(t *testing.T) {
 		"a file that was empty": func(h *tenantHost) { createEmpty(h, "shop") },
 		"the name of a deleted tenant": func(h *tenantHost) {
 			h.create("shop", 4096, 1)
-			_, err := h.node.Load().Delete(h.t.Context(), "shop")
+			_, err := h.node.Load().registrar.Delete(h.t.Context(), "shop")
 			testenv.Must(h.t, err)
 		},
 		"beside files without commits": func(h *tenantHost) {

@@ -148,11 +148,11 @@ func testDiscoveredFileCanBeRegisteredUnderAnotherName(t *testing.T) {
 	dbtest.CreateTable(t, path)
 	h.start().waitFor("the discovery", func() bool { return h.state(escaped) == api.StatePrimary })
 	n := h.node.Load()
-	if err := n.Register(t.Context(), "not a name", path); err == nil || !n.cluster.State().IsRegistered(escaped) {
+	if err := n.registrar.Register(t.Context(), "not a name", path); err == nil || !n.cluster.State().IsRegistered(escaped) {
 		t.Fatalf("an invalid name: %v; registered: %v", err, n.cluster.State().Databases)
 	}
-	testenv.Must(t, n.Register(t.Context(), "kim", path))
-	_, err := n.Delete(t.Context(), escaped)
+	testenv.Must(t, n.registrar.Register(t.Context(), "kim", path))
+	_, err := n.registrar.Delete(t.Context(), escaped)
 	testenv.Must(t, err)
 	dbtest.SQLite(t, path, "PRAGMA busy_timeout=10000; INSERT INTO t VALUES(1)")
 	_, err = n.Sync(t.Context(), "kim")

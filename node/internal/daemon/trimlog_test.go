@@ -45,7 +45,7 @@ func TestLogDoesNotFillASmallDisk(t *testing.T) {
 	dbtest.NewApplication(t, other).Run("INSERT INTO t VALUES(1);")
 	_, err := n.databases.Known("other").Flush(t.Context())
 	testenv.Must(t, err)
-	testenv.Must(t, n.Unregister(t.Context(), "other"))
+	testenv.Must(t, n.registrar.Unregister(t.Context(), "other"))
 	for range 40 {
 		app.Run("REPLACE INTO t VALUES(1, randomblob(500000));")
 		_, err := n.databases.Known("app").Flush(t.Context())

@@ -90,7 +90,7 @@ func TestRenamedFileIsAProblemUntilTheOldNameIsUnregistered(t *testing.T) {
 			h, _ := startRenamed(t, beforeRename)
 			n := h.restartWith(h.cfg.Databases...)
 			h.awaitAdvice(health.CodeRenamed, "lsnode unregister app")
-			testenv.Must(t, n.Unregister(t.Context(), "app"))
+			testenv.Must(t, n.registrar.Unregister(t.Context(), "app"))
 			h.awaitNoProblems()
 		})
 	}
@@ -100,12 +100,12 @@ func TestRenamedFileIsAProblemUntilTheOldNameIsUnregistered(t *testing.T) {
 func TestReturnToTheOldNameKeepsTheNewerRows(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		h, path := startRenamed(t, func(*tenantHost) {})
-		testenv.Must(t, h.node.Load().Unregister(t.Context(), "live"))
+		testenv.Must(t, h.node.Load().registrar.Unregister(t.Context(), "live"))
 		h.awaitAdvice(health.CodeRenamed, "restart n1 with --db app=") // unregistering app too would end all backups
-		testenv.Must(t, h.node.Load().Unregister(t.Context(), "app"))
+		testenv.Must(t, h.node.Load().registrar.Unregister(t.Context(), "app"))
 		n := h.restartWith(Database{Name: "app", Path: path})
 		testenv.Must(t, release.Release(t.Context(), path))
-		testenv.Must(t, n.Register(t.Context(), "app", path))
+		testenv.Must(t, n.registrar.Register(t.Context(), "app", path))
 		h.awaitArchived("app")
 
 		next, restored := h.recoverOnto("n2")
@@ -121,7 +121,7 @@ func startSkipped(t *testing.T) (h *tenantHost, orders string) {
 	for _, name := range []string{"app", "orders", "cache"} {
 		lost.create(name, 4096, 1)
 	}
-	testenv.Must(t, lost.node.Load().Unregister(t.Context(), "cache"))
+	testenv.Must(t, lost.node.Load().registrar.Unregister(t.Context(), "cache"))
 	h, path := lost.recoverOnto("n1")
 	h.cfg.SkipDatabases = []string{"orders"}
 	dbtest.CreateTable(t, path+"-cache")
@@ -135,10 +135,12 @@ func startSkipped(t *testing.T) (h *tenantHost, orders string) {
 func TestSkippedDatabaseInUseIsAProblemUntilTheOperatorDecides(t *testing.T) {
 	for name, decide := range map[string]func(h *tenantHost, orders string){
 		"register": func(h *tenantHost, orders string) {
-			testenv.Must(h.t, h.node.Load().Register(h.t.Context(), "orders", orders))
+			testenv.Must(h.t, h.node.Load().registrar.Register(h.t.Context(), "orders", orders))
 			h.awaitArchived("orders")
 		},
-		"unregister":    func(h *tenantHost, _ string) { testenv.Must(h.t, h.node.Load().Unregister(h.t.Context(), "orders")) },
+		"unregister": func(h *tenantHost, _ string) {
+			testenv.Must(h.t, h.node.Load().registrar.Unregister(h.t.Context(), "orders"))
+		},
 		"remove a flag": func(h *tenantHost, _ string) { h.restartWith(h.cfg.Databases[0]) },
 	} {
 		virtualtest.RunSub(t, name, func(t *testing.T) {

@@ -18,17 +18,17 @@ const lastCommitsTimeout = 10 * time.Second
 // archiveLastCommits fences a database that is about to be unregistered, and uploads its commits. This cannot wait
 // until afterwards, because an upload needs a quorum's acknowledgement. The caller must call resume, also after an
 // error. It makes the database writable again if it is still registered.
-func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name string) (resume func(), err error) {
+func (g *registrar) archiveLastCommits(ctx context.Context, r *role.Session, name string) (resume func(), err error) {
 	resume = func() {}
 	if r.Archiver == nil {
-		for _, m := range n.settings.Members() {
+		for _, m := range g.settings.Members() {
 			if m.Report != nil && m.Report.Archives {
 				return resume, fmt.Errorf("%s has an archive, but the primary has no --archive", m.Name)
 			}
 		}
 		return resume, nil
 	}
-	d := n.databases.Known(name)
+	d := g.databases.Known(name)
 	if d == nil {
 		return resume, nil
 	}
@@ -46,12 +46,12 @@ func (n *Node) archiveLastCommits(ctx context.Context, r *role.Session, name str
 }
 
 // Unregister implements [httpapi.Maintenance].
-func (n *Node) Unregister(ctx context.Context, name string) error {
-	r, err := n.roles.Serving(ctx)
-	if s := n.cluster.State(); err == nil && !s.IsRegistered(name) {
+func (g *registrar) Unregister(ctx context.Context, name string) error {
+	r, err := g.roles.Serving(ctx)
+	if s := g.cluster.State(); err == nil && !s.IsRegistered(name) {
 		err = api.ErrUnknownDatabase
 		if slices.Contains(s.Skipped, name) {
-			return n.confirmSkip(ctx, name)
+			return g.confirmSkip(ctx, name)
 		}
 	}
 	if err != nil {
@@ -63,22 +63,22 @@ func (n *Node) Unregister(ctx context.Context, name string) error {
 	}
 	archiving, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	resume, err := n.archiveLastCommits(archiving, r, name)
+	resume, err := g.archiveLastCommits(archiving, r, name)
 	defer resume()
 	if err != nil {
-		n.log.Warn("unregistering a database whose last commits may be missing from the archive; its files have them",
+		g.log.Warn("unregistering a database whose last commits may be missing from the archive; its files have them",
 			"database", name, "error", err)
 	}
-	if err := n.unregister(ctx, name); err != nil {
+	if err := g.unregister(ctx, name); err != nil {
 		return fmt.Errorf("unregister %s: %w", name, err)
 	}
-	_ = n.markInArchive(ctx, r, name)
+	_ = g.markInArchive(ctx, r, name)
 	return nil
 }
 
 // confirmSkip records that the operator does without a database that a recovery has skipped. No node has it open.
-func (n *Node) confirmSkip(ctx context.Context, name string) error {
-	if err := n.cluster.RemoveDatabase(ctx, name); err != nil {
+func (g *registrar) confirmSkip(ctx context.Context, name string) error {
+	if err := g.cluster.RemoveDatabase(ctx, name); err != nil {
 		return fmt.Errorf("unregister %s: %w", name, toAPIError(err))
 	}
 	return nil

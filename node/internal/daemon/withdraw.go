@@ -6,13 +6,10 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database"
-	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -66,27 +63,5 @@ func (n *Node) withdraw(d *database.Database) error {
 	}
 	n.log.Warn("deleted a new database, because its file was removed before any other node had it", "database", d.Name,
 		"path", d.Path)
-	return nil
-}
-
-// yieldEscapedName unregisters the database under whose escaped name the file at path was discovered, if any, so that
-// the operator can register the file under another name. The file stays writable. Versions without escaped names need
-// that registration, and the scripts for them use the chosen name.
-func (n *Node) yieldEscapedName(ctx context.Context, name, path string) error {
-	old := n.registry.EscapedOwner(name, path)
-	if old == "" {
-		return nil
-	}
-	if err := catalog.CheckRoom(n.cluster.State(), name); err != nil {
-		return err
-	}
-	// Stopping halfway would leave the file writable and unreplicated.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-	defer cancel()
-	if err := n.databases.Rename(ctx, old, name, path); err != nil {
-		return fmt.Errorf("unregister the file's discovered name %s: %w; repeat the command", old, err)
-	}
-	n.log.Warn("a discovered database continues under a registered name; "+
-		"remove its former replicas with lsnode unregister --delete", "database", name, "former", old, "path", path)
 	return nil
 }
