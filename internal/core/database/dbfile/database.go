@@ -127,6 +127,7 @@ func (s *Shared) OpenCount() int { return int(s.openCount.Load()) }
 type Database struct {
 	*Shared
 	Location
+	Mount
 	Name     string
 	Progress *Progress
 	Counts   *metrics.Database
@@ -144,7 +145,6 @@ type Database struct {
 	unsealed   unsealedMarker
 	comparison comparisonFile
 	legacy     doubtFile
-	links      pathLinks
 
 	displacement displacement
 
@@ -166,9 +166,8 @@ type Database struct {
 	// reportedStats holds the statistics that were already added to the metrics. Guarded by the content mutex.
 	reportedStats reportedStats
 	// captureEnd is closed when the running capture ends. Guarded by the content mutex.
-	captureEnd   chan struct{}
-	heldBack     atomic.Bool // see HoldBack
-	missedVolume atomic.Bool // see MissedVolume
+	captureEnd chan struct{}
+	heldBack   atomic.Bool // see HoldBack
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	longReads longread.Group
@@ -230,7 +229,8 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
 	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
-	d.links = pathLinks{path: path, file: filepath.Join(dir, "links.json")}
+	d.Mount = Mount{node: s, name: name, at: &d.Location, history: &d.History,
+		links: pathLinks{path: path, file: filepath.Join(dir, "links.json")}}
 	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
 	d.Schema.d = d
 	d.Move.d = d

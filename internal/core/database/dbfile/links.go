@@ -3,7 +3,7 @@ package dbfile
 // A deploy may remove a symbolic link in a database's path, and create it again later. Meanwhile the database looks lost.
 // A node would create a directory and a second database in the link's place, and the deploy could not renew the link.
 // So the node remembers the links, and treats a missing one like an absent volume. The exception is a link that only the
-// node's own application would create; see [Database.RecreateLink].
+// node's own application would create; see [Mount.RecreateLink].
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// AwaitsLink is the reason for which [Database.CheckVolume] refuses a path whose link is missing.
+// AwaitsLink is the reason for which [Mount.CheckVolume] refuses a path whose link is missing.
 const AwaitsLink sqlitedb.Reason = "waiting for a symbolic link"
 
 const linkRecordVersion = 1
@@ -105,30 +105,30 @@ func (p *pathLinks) recheck() error {
 	return p.check()
 }
 
-// RecreateLink creates the database's path again if that was itself a link, and [Database.CheckVolume] waits only for that
+// RecreateLink creates the database's path again if that was itself a link, and [Mount.CheckVolume] waits only for that
 // link. It creates no directory, because a deploy may be about to put a link or a release there. A failure is only logged,
 // and the node then waits.
-func (d *Database) RecreateLink() {
-	r := d.links.load()
-	if !slices.Contains(r.Links, d.Path) || sqlitedb.Refused(d.CheckVolume()) != AwaitsLink {
+func (m *Mount) RecreateLink() {
+	r := m.links.load()
+	if !slices.Contains(r.Links, m.at.Path) || sqlitedb.Refused(m.CheckVolume()) != AwaitsLink {
 		return
 	}
 	text := cmp.Or(r.Text, r.Target)
 	destination := text
 	if !filepath.IsAbs(text) { // filepath.Join would apply ".." before the links
-		destination = filepath.Dir(d.Path) + string(filepath.Separator) + text
+		destination = filepath.Dir(m.at.Path) + string(filepath.Separator) + text
 	}
 	// A file beneath the mount point of an absent volume is not the database.
-	if !leadsToFile(filepath.Dir(d.Path)) || !leadsToFile(destination) || d.Volumes.Check(r.Target) != nil {
+	if !leadsToFile(filepath.Dir(m.at.Path)) || !leadsToFile(destination) || m.node.Volumes.Check(r.Target) != nil {
 		return
 	}
-	switch err := os.Symlink(text, d.Path); {
+	switch err := os.Symlink(text, m.at.Path); {
 	case err == nil:
-		d.Logger.Info("recreated the missing link to the database's file", "database", d.Name, "path", d.Path, "target", text)
+		m.node.Logger.Info("recreated the missing link to the database's file", "database", m.name, "path", m.at.Path, "target", text)
 	case !errors.Is(err, fs.ErrExist):
-		d.Logger.Warn("cannot recreate the missing link to the database's file", "database", d.Name, "error", err)
+		m.node.Logger.Warn("cannot recreate the missing link to the database's file", "database", m.name, "error", err)
 	}
-	d.missedVolume.Store(d.CheckVolume() != nil) // the node has not used the database yet, so it has missed nothing
+	m.missedVolume.Store(m.CheckVolume() != nil) // the node has not used the database yet, so it has missed nothing
 }
 
 // leadsToFile reports whether a file exists at path, after following links.
