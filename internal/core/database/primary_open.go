@@ -161,7 +161,7 @@ func (r *Primary) lockOutFormerFiles(ctx context.Context) error {
 	if !r.Session.Sole() {
 		return nil
 	}
-	return r.Database.LockOutFormerFiles(ctx)
+	return r.Database.StaleIndexes.LockOutFormerFiles(ctx, r.Database.Database)
 }
 
 // mayUnfence reports whether begin may make the database writable, which includes the time that a handover waits for it.

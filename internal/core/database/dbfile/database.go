@@ -421,7 +421,7 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	if d.walLink != "" {
 		_ = os.Remove(d.walLink) // a leftover link only takes space
 	}
-	d.watchReplacedIndex()
+	d.StaleIndexes.watchReplacedIndex(d)
 	if d.Disk.closing(d.File) {
 		d.replica.Distrust() // a reboot would change the replica despite its clean shutdown
 	}

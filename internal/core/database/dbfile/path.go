@@ -218,7 +218,7 @@ func (d *Database) closeReplaced(ctx context.Context) error {
 //
 // Open connections would keep committing to the old file, and syncs of the new file would confirm those commits. So the
 // old file is fenced as soon as a replacement exists. A file that has only left its path stays writable, because it may
-// return, or be in use under its new name. [Database.LockOutFormerFiles] covers a replacement that appears later.
+// return, or be in use under its new name. [StaleIndexes.LockOutFormerFiles] covers a replacement that appears later.
 func (d *Database) AcceptReplacement(ctx context.Context) error {
 	d.RemoveStaleWAL()
 	fenceIfReplaced := func() bool {

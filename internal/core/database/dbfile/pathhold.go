@@ -69,7 +69,7 @@ func (d *Database) renewHold(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	if r.lockout, err = d.lockOutPath(ctx); err != nil {
+	if r.lockout, err = d.StaleIndexes.lockOutPath(ctx, d); err != nil {
 		return ignore(err, fs.ErrNotExist) // If the file has vanished again, the next call handles that.
 	}
 	// Also set the read-only flag in the file's header, because the locks that keep writers out end if this

@@ -50,7 +50,7 @@ func (d *Database) lockOut(ctx context.Context) error {
 		return fmt.Errorf("lock writers out of %s: %w", d.Path, err)
 	}
 	// Also lock out new connections, which may use a different -shm file.
-	lockout, err := d.lockOutPath(ctx)
+	lockout, err := d.StaleIndexes.lockOutPath(ctx, d)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	d.Logger.Warn("the database's files are unusable: clients are locked out and must reconnect; "+
 		"commits in a WAL that was removed cannot be quarantined", "database", d.Name, "path", d.Path, "reason", d.checkClosed())
-	lockout, err := d.lockOutPath(ctx)
+	lockout, err := d.StaleIndexes.lockOutPath(ctx, d)
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func (s *StaleIndexes) Poll(replicated func(name string) bool) {
 			return true
 		}
 		// While a link is missing, the path leads to no wal-index, but the process may have the current one.
-		if !w.atPath() && !w.database.AwaitsVolume() && w.database.isApplication(pid) {
+		if !w.atPath() && !w.database.AwaitsVolume() && w.isApplication(pid) {
 			holders[w.database.Name] = pid
 		}
 		return false
@@ -103,7 +103,7 @@ func (s *StaleIndexes) Close() {
 }
 
 func (w watchedIndex) atPath() bool {
-	current, err := os.Stat(w.database.indexPath())
+	current, err := os.Stat(indexPath(w.database.Path))
 	return err == nil && os.SameFile(current, w.info)
 }
 
@@ -137,11 +137,10 @@ func (w watchedIndex) revoke(ctx context.Context) (err error) {
 	return errors.Join(sqlitefile.RevokeIndex(w.shm, index), sqlitefile.Unlock(w.shm, sqlitefile.LockWrite, 1))
 }
 
-// LockOutFormerFiles stops the connections that still use a removed file of this database. A single voter calls it before
+// LockOutFormerFiles stops the connections that still use a removed file of the database. A single voter calls it before
 // it serves the file that is now at the path, whose syncs would otherwise confirm their commits. It fails while such a
 // connection has a write transaction open.
-func (d *Database) LockOutFormerFiles(ctx context.Context) error {
-	s := d.StaleIndexes
+func (s *StaleIndexes) LockOutFormerFiles(ctx context.Context, d *Database) error {
 	if s == nil {
 		return nil
 	}
@@ -162,30 +161,30 @@ func (d *Database) LockOutFormerFiles(ctx context.Context) error {
 	return nil
 }
 
-// indexPath returns the path of the -shm file that a new connection uses.
-func (d *Database) indexPath() string { return symlink.Target(d.Path) + "-shm" }
+// indexPath returns the path of the -shm file that a new connection to the database at path uses.
+func indexPath(path string) string { return symlink.Target(path) + "-shm" }
 
 // isApplication reports whether a result of [sqlitefile.Holder] is neither this node nor its guard.
-func (d *Database) isApplication(pid int) bool {
+func (w watchedIndex) isApplication(pid int) bool {
 	if pid == os.Getpid() {
-		return d.Embedded
+		return w.database.Embedded
 	}
 	return pid >= 0 // both hold OFD locks, which have no PID
 }
 
 // lockOutPath locks SQLite clients out of the files at the database's path, and watches for those that stay connected.
-func (d *Database) lockOutPath(ctx context.Context) (*sqlitedb.Lockout, error) {
+func (s *StaleIndexes) lockOutPath(ctx context.Context, d *Database) (*sqlitedb.Lockout, error) {
 	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
 	if err == nil {
-		d.StaleIndexes.watch(d, d.indexPath())
+		s.watch(d, indexPath(d.Path))
 	}
 	return lockout, err
 }
 
 // watchReplacedIndex watches for clients that stay connected to the open files, if one of those has left its path.
-func (d *Database) watchReplacedIndex() {
+func (s *StaleIndexes) watchReplacedIndex(d *Database) {
 	if replaced, _ := d.File.Replaced(); replaced {
 		// A duplicate of the descriptor would keep its locks alive, so the file is opened again.
-		d.StaleIndexes.watch(d, fmt.Sprintf("/proc/self/fd/%d", d.File.Shm().Fd()))
+		s.watch(d, fmt.Sprintf("/proc/self/fd/%d", d.File.Shm().Fd()))
 	}
 }

@@ -340,7 +340,7 @@ func (d *Database) evictUnreadable(ctx context.Context) error {
 	if err := d.Close(ctx); err != nil {
 		return err
 	}
-	lockout, err := d.lockOutPath(ctx)
+	lockout, err := d.StaleIndexes.lockOutPath(ctx, d)
 	if err != nil {
 		return err
 	}

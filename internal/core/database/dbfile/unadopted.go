@@ -154,7 +154,7 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 		return nil
 	}
 	// Open connections would otherwise continue to read the removed rows.
-	lockout, err := d.lockOutPath(ctx)
+	lockout, err := d.StaleIndexes.lockOutPath(ctx, d)
 	if err != nil {
 		return err
 	}
