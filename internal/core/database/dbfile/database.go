@@ -147,6 +147,7 @@ type Database struct {
 	legacy     doubtFile
 
 	displacement displacement
+	aside        asideWAL
 
 	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
@@ -211,9 +212,7 @@ type Parts struct {
 	// endedCapture is the last capture of the open file, once it has ended. Guarded by the content mutex.
 	endedCapture *capture.Capture
 
-	walLink     string // temporary name from [Database.linkWAL], which Close removes
-	walRetained bool   // the WAL has a permanent second name, from [Database.retainWAL]
-	WALDamage   WALDamage
+	WALDamage WALDamage
 	// relinked is set by [Database.removeWALAtClose].
 	relinked *relinkedFile
 }
@@ -234,6 +233,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.SoleWAL = SoleWAL{d: d, stamps: stopStamps(dir), rescuing: txidMarker{dir, "rescuing-wal-"}}
 	d.Schema.d = d
 	d.Move.d = d
+	d.aside.d = d
 	d.Structure.init(d)
 	d.Disk.marker = filepath.Join(dir, "unchecked")
 	d.Progress.OnStateChange = d.emitStateChange
@@ -418,9 +418,7 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	if d.replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
-	if d.walLink != "" {
-		_ = os.Remove(d.walLink) // a leftover link only takes space
-	}
+	d.aside.close()
 	d.StaleIndexes.watchReplacedIndex(d)
 	if d.Disk.closing(d.File) {
 		d.replica.Distrust() // a reboot would change the replica despite its clean shutdown

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"syscall"
 
 	"github.com/lsnode/lsnode/walstream"
@@ -121,52 +120,6 @@ func (in *inspector) strayWAL(ctx context.Context) (bool, error) {
 	}
 	// Any other error shows that the two files do not form a database.
 	return place == last.Place, nil
-}
-
-// removeStrayWAL takes a stray WAL away from the database file. If the WAL may have commits that the log lacks, it
-// is only renamed. They cannot be quarantined, because they are readable only together with the previous file.
-func (d *Database) removeStrayWAL(ctx context.Context) error {
-	d.Logger.Warn("removing the previous file's WAL from the new file", "database", d.Name, "path", d.Path)
-	// Only lsnode has written the WAL of a replica.
-	if replica, _ := d.replica.Previous(); replica.IsZero() && !d.inspect.walLogged(ctx) {
-		aside := d.newAsidePath() + "-wal"
-		if err := os.Rename(d.File.Wal().Name(), aside); err != nil {
-			return ignore(err, os.ErrNotExist)
-		}
-		d.reportAsideWAL(aside)
-	}
-	return d.File.RemoveWAL()
-}
-
-func (d *Database) reportAsideWAL(path string) {
-	d.Logger.Error("the previous file's WAL may have commits that the cluster does not have; "+
-		"to read them, give that file the same name without -wal", "database", d.Name, "wal", path)
-}
-
-// linkWAL gives the WAL a second name if a writable database file was renamed. The WAL must leave its path before
-// its commits are quarantined, which can fail, and a link needs no free space. The WAL of a deleted file is unreadable.
-func (d *Database) linkWAL() {
-	if d.walLink != "" || d.walRetained || d.File.OwnsWALPath() || !d.replica.Record().Open {
-		return
-	}
-	var file syscall.Stat_t
-	if syscall.Fstat(int(d.File.Main().Fd()), &file) != nil || file.Nlink == 0 {
-		return
-	}
-	wal, link := d.File.Wal(), d.newAsidePath()+"-wal"
-	open, _ := wal.Stat()
-	if named, err := os.Stat(wal.Name()); err == nil && os.SameFile(open, named) && os.Link(wal.Name(), link) == nil {
-		d.walLink = link
-	}
-}
-
-// retainWAL makes the name from [Database.linkWAL] permanent and returns it. It returns "" if there is no such name.
-func (d *Database) retainWAL() string {
-	link := d.walLink
-	if link != "" {
-		d.walLink, d.walRetained = "", true
-	}
-	return link
 }
 
 // walLogged reports whether the newest image of each page in the WAL is known to equal the logged one.

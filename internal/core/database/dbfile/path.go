@@ -142,9 +142,9 @@ func (d *Database) quarantineOpen(ctx context.Context, sole bool) error {
 
 // warnNotQuarantined reports a failure to quarantine the open files, and retains their WAL if possible.
 func (d *Database) warnNotQuarantined(err error) {
-	d.linkWAL()
-	if wal := d.retainWAL(); wal != "" {
-		d.reportAsideWAL(wal)
+	d.aside.link()
+	if wal := d.aside.retain(); wal != "" {
+		d.aside.report(wal)
 	}
 	d.Logger.Warn("the last commits to the replaced file may be lost",
 		"database", d.Name, "path", d.Path, "error", err)
@@ -169,7 +169,7 @@ func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 // RemoveStaleWAL unlinks the -wal and -shm files if another program has removed or replaced the open database
 // file. SQLite would otherwise use them with a new file at that path. A failure causes only a warning.
 func (d *Database) RemoveStaleWAL() {
-	d.linkWAL()
+	d.aside.link()
 	if err := d.File.RemoveStaleWAL(); err != nil {
 		d.Logger.Warn("cannot remove the replaced file's WAL; the new file may mix old and new pages",
 			"database", d.Name, "path", d.Path, "error", err)
@@ -235,7 +235,7 @@ func (d *Database) AcceptReplacement(ctx context.Context) error {
 		d.removeWALAtClose(ctx, d.observeRelinked()) // a link may lead to a file that does not exist yet
 	}
 	// A renamed file is incomplete without its WAL, and a single voter may have no other copy of those commits.
-	if wal := d.retainWAL(); wal != "" {
+	if wal := d.aside.retain(); wal != "" {
 		d.Logger.Warn("the database file was renamed without its WAL, which has its latest commits; "+
 			"to read them, give that file the WAL's name without -wal", "database", d.Name, "wal", wal)
 	}

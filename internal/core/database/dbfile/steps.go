@@ -251,7 +251,7 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 		return false, err
 	}
 	if stray {
-		if err := d.removeStrayWAL(ctx); err != nil {
+		if err := d.aside.removeStray(ctx); err != nil {
 			return true, err
 		}
 	}
