@@ -124,7 +124,7 @@ func wasArchived(ctx context.Context, p *restore.Point, path string, sum walstre
 func (b plannedRestore) prepareFile(ctx context.Context) error {
 	d := b.d
 	if b.action == renameFile {
-		if err := d.ReplaceForeign(ctx); err != nil {
+		if err := d.Unadopted.ReplaceForeign(ctx); err != nil {
 			return err
 		}
 	}
@@ -144,7 +144,7 @@ func (b plannedRestore) prepareFile(ctx context.Context) error {
 		}
 		return file.Remove()
 	case keepFile:
-		known, err := d.Recognise(ctx, func(_ context.Context, sum walstream.Checksum) (at walstream.Position, _ error) {
+		known, err := d.Unadopted.Recognise(ctx, func(_ context.Context, sum walstream.Checksum) (at walstream.Position, _ error) {
 			if sum == b.point.Position.Checksum {
 				at = b.point.Position
 			}
@@ -153,7 +153,7 @@ func (b plannedRestore) prepareFile(ctx context.Context) error {
 		if err == nil && !known {
 			err = changedDuringRecovery(d.Path)
 		}
-		return errors.Join(err, d.Thaw())
+		return errors.Join(err, d.Unadopted.Thaw())
 	}
 	return nil
 }

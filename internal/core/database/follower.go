@@ -194,10 +194,10 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	if err := f.Database.CompleteMove(ctx); err != nil {
 		return err
 	}
-	if err := f.Database.ResolveComparison(ctx, f.lookupChecksum); err != nil {
+	if err := f.Database.Unadopted.ResolveComparison(ctx, f.lookupChecksum); err != nil {
 		return err
 	}
-	f.Database.InitializeEmpty()
+	f.Database.Unadopted.InitializeEmpty()
 	release := f.Database.OpenLimiter.AcquireBriefly(ctx)
 	line, outdated, err := f.settlingTimeline(ctx)
 	if err != nil {
@@ -267,7 +267,7 @@ func (f *Follower) evictUnrecognised(ctx context.Context, refusal error) error {
 	if d.Supersedes == nil || !d.Supersedes(d.Name) {
 		return fmt.Errorf("%w (%w)", refusal, dbfile.ErrUnrecognised)
 	}
-	if err := d.QuarantineForeign(ctx); err != nil {
+	if err := d.Unadopted.QuarantineForeign(ctx); err != nil {
 		return fmt.Errorf("quarantine %s, which is not the replica: %w", d.Path, err)
 	}
 	return dbfile.ErrAbsent
@@ -317,7 +317,7 @@ func (f *Follower) recognise(ctx context.Context) bool {
 	if f.lookedUp || f.Upstream.LookupChecksum == nil {
 		return false
 	}
-	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
+	known, err := f.Database.Unadopted.Recognise(ctx, f.lookupChecksum)
 	// The check above reads the whole file, so later calls repeat it only if it failed.
 	f.lookedUp = err == nil
 	if err != nil && ctx.Err() == nil {

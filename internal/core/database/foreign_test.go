@@ -86,11 +86,11 @@ func TestInspectionOverlooksNoRows(t *testing.T) {
 	s := newTestNode(t)
 	want := func(what string, want dbfile.Rows) {
 		t.Helper()
-		if got, err := s.d.Inspect(t.Context()); got != want || (err != nil) != (want == dbfile.UnknownRows) {
+		if got, err := s.d.Unadopted.Inspect(t.Context()); got != want || (err != nil) != (want == dbfile.UnknownRows) {
 			t.Errorf("%s: got %d, want %d: %v", what, got, want, err)
 		}
 		rows := want == dbfile.WritableRows || want == dbfile.FencedRows
-		if got := s.d.Unadopted(t.Context()); got != (rows && s.d.TXLog.Last("app").IsZero()) {
+		if got := s.d.Unadopted.IsCandidate(t.Context()); got != (rows && s.d.TXLog.Last("app").IsZero()) {
 			t.Errorf("%s: unadopted: %t", what, got)
 		}
 	}
@@ -130,7 +130,7 @@ func TestEmptyFileIsInitializedOnlyIfNothingCanBeLost(t *testing.T) {
 		open, err := os.Create(s.path)
 		testenv.Must(t, err)
 		prepare(s)
-		s.d.InitializeEmpty()
+		s.d.Unadopted.InitializeEmpty()
 		if s.d.Missing() == (name == "nothing") {
 			t.Errorf("with %s to lose, the file stays empty: %t", name, s.d.Missing())
 		}

@@ -37,7 +37,7 @@ func TestReplaceClosesPooledConnections(t *testing.T) {
 	s := newTestNode(t)
 	dbtest.SQLite(t, s.path, "PRAGMA journal_mode=wal; CREATE TABLE t(a)")
 	s.holdOpen()
-	if err := s.d.ReplaceForeign(t.Context()); err != nil || len(s.aside()) != 1 {
+	if err := s.d.Unadopted.ReplaceForeign(t.Context()); err != nil || len(s.aside()) != 1 {
 		t.Fatalf("replaced with %v, renamed %v", err, s.aside())
 	}
 	dbtest.SQLite(t, s.aside()[0], "INSERT INTO t VALUES(1)")

@@ -65,7 +65,7 @@ func TestFreezeInitial(t *testing.T) {
 		dbtest.SQLite(t, s.path, create)
 		before, err := os.Stat(s.path)
 		testenv.Must(t, err)
-		file, err := s.d.FreezeInitial(t.Context())
+		file, err := s.d.Unadopted.FreezeInitial(t.Context())
 		testenv.Must(t, err)
 		if output := dbtest.Run(t, "sh", "-c", `sqlite3 "$0" 'INSERT INTO t VALUES(2)' 2>&1 || true`, s.path); !strings.Contains(output, "locked") {
 			t.Errorf("a write to the frozen file: %q", output)
@@ -118,8 +118,8 @@ func TestFollowerWithInitialFile(t *testing.T) {
 				dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(8)")
 			}
 			if tt.compared {
-				_, err := s.d.FreezeInitial(t.Context())
-				testenv.Must(t, errors.Join(err, s.d.Thaw()))
+				_, err := s.d.Unadopted.FreezeInitial(t.Context())
+				testenv.Must(t, errors.Join(err, s.d.Unadopted.Thaw()))
 				s.restart()
 			}
 			if tt.edited {

@@ -160,7 +160,7 @@ func (m *mover) fillExisting(ctx context.Context) (filled bool, _ error) {
 		if err := d.Close(ctx); err != nil {
 			return false, err
 		}
-		return false, d.ReplaceForeign(ctx)
+		return false, d.Unadopted.ReplaceForeign(ctx)
 	}
 	if err != nil {
 		return false, err

@@ -49,7 +49,7 @@ func TestFileWithAnUnknownWriteVersionIsNotRecognised(t *testing.T) {
 	testenv.Must(t, err)
 	content[18] = 200
 	testenv.Must(t, os.WriteFile(s.path, content, 0o600))
-	known, err := s.d.Recognise(t.Context(), func(_ context.Context, sum walstream.Checksum) (walstream.Position, error) {
+	known, err := s.d.Unadopted.Recognise(t.Context(), func(_ context.Context, sum walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{Epoch: 1, TXID: 1, Checksum: sum}, nil
 	})
 	if last := s.d.TXLog.Last("app"); known || err != nil || !last.IsZero() {
@@ -62,7 +62,7 @@ func TestReplicatedFileIsNotOfferedAsInitialContent(t *testing.T) {
 	s := newTestNode(t)
 	wantRefusal := func(file string) {
 		t.Helper()
-		if _, err := s.d.FreezeInitial(t.Context()); err == nil || !strings.Contains(err.Error(), "already being replicated") {
+		if _, err := s.d.Unadopted.FreezeInitial(t.Context()); err == nil || !strings.Contains(err.Error(), "already being replicated") {
 			t.Fatalf("freeze %s: %v", file, err)
 		}
 	}

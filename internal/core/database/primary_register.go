@@ -17,7 +17,7 @@ func (r *Primary) ensureRegistered(ctx context.Context) error {
 		if err := d.Adopt(ctx, r.Session.Epoch, r.register); err != nil {
 			return fmt.Errorf("adopt %s: %w", d.Path, err)
 		}
-		return d.EndComparison()
+		return d.Unadopted.EndComparison()
 	}
 	if err := r.checkNewest(ctx); err != nil {
 		return err

@@ -61,7 +61,7 @@ func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 		return err
 	}
 	d.Logger.Warn("cannot open the replica; fetching the entire database", "database", d.Name, "error", err)
-	if err := errors.Join(d.Close(ctx), d.ReplaceForeign(ctx)); err != nil {
+	if err := errors.Join(d.Close(ctx), d.Unadopted.ReplaceForeign(ctx)); err != nil {
 		return err
 	}
 	return fmt.Errorf("open %s: %w", d.Path, dbfile.ErrAbsent)

@@ -153,7 +153,7 @@ func (o *Peers) pendingAdoption(ctx context.Context) string {
 			!d.Progress.State().Replicated() {
 			continue
 		}
-		if !o.Shared.TXLog.Last(name).IsZero() || d.Unadopted(ctx) {
+		if !o.Shared.TXLog.Last(name).IsZero() || d.Unadopted.IsCandidate(ctx) {
 			return name
 		}
 	}

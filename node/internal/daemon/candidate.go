@@ -120,10 +120,10 @@ func (n *Node) clearTenantPath(ctx context.Context, name string, target promote.
 		return err
 	}
 	// The file may still become the database if it is a sole voter's own, or one of those that the hosts are comparing.
-	if pending, _ := d.Comparison(); target.Position.IsZero() && (pending != nil || n.cluster.SoleVoter()) {
+	if pending, _ := d.Unadopted.Comparison(); target.Position.IsZero() && (pending != nil || n.cluster.SoleVoter()) {
 		return nil
 	}
-	if err := d.ClearForeign(ctx); err != nil {
+	if err := d.Unadopted.ClearForeign(ctx); err != nil {
 		return fmt.Errorf("quarantine %s, which is not the replica: %w", d.Path, err)
 	}
 	return nil

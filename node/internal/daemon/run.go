@@ -518,7 +518,7 @@ func (n *Node) close() error {
 		if fence {
 			closeDatabase = d.CloseFenced
 		}
-		errs = append(errs, d.Thaw(), closeDatabase(ctx))
+		errs = append(errs, d.Unadopted.Thaw(), closeDatabase(ctx))
 	}
 	if errors.Join(errs...) == nil { // otherwise, a former primary's file may still be writable
 		n.unserved.Remove()

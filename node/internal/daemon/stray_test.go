@@ -234,7 +234,7 @@ func TestFileHasOneHandleAtATime(t *testing.T) {
 			t.Fatalf("got the handles %p, %p and %p: %v", first, second, added, err)
 		}
 		set.Drop(first)
-		if _, err := first.Inspect(t.Context()); err == nil {
+		if _, err := first.Unadopted.Inspect(t.Context()); err == nil {
 			t.Error("a dropped handle still opens the file")
 		}
 	})

@@ -95,7 +95,7 @@ func (h *Coordinator) checkCaptured(ctx context.Context) error {
 			continue
 		}
 		// No application can commit to a file that is not a database. An error leaves the rows unknown.
-		if rows, _ := d.Inspect(ctx); rows != dbfile.NoRows || d.CheckVolume() != nil {
+		if rows, _ := d.Unadopted.Inspect(ctx); rows != dbfile.NoRows || d.CheckVolume() != nil {
 			names = append(names, d.Name)
 			cause = problem
 		}

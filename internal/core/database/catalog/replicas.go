@@ -76,7 +76,7 @@ func (s *Set) RemovePlaceholders() {
 // databases that the operator specified on this node, and omits those that were removed from replication.
 func (s *Set) Unadopted(ctx context.Context) (names []string) {
 	for name := range s.Registry.Local() {
-		if d := s.Peek(name); d != nil && !s.Unregistered(name) && d.Unadopted(ctx) {
+		if d := s.Peek(name); d != nil && !s.Unregistered(name) && d.Unadopted.IsCandidate(ctx) {
 			names = append(names, name)
 		}
 	}

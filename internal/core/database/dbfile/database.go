@@ -133,19 +133,19 @@ type Database struct {
 	Counts   *metrics.Database
 
 	// These parts do not depend on the content mutex.
-	History    History
-	Warning    LossWarning
-	Modes      Modes
-	Handover   Handover
-	Disk       DiskCheck
-	SoleWAL    SoleWAL
-	Schema     SchemaWatch
-	Structure  StructureCheck
-	Move       Move
-	unsealed   unsealedMarker
-	comparison comparisonFile
-	legacy     doubtFile
+	History   History
+	Warning   LossWarning
+	Modes     Modes
+	Handover  Handover
+	Disk      DiskCheck
+	SoleWAL   SoleWAL
+	Schema    SchemaWatch
+	Structure StructureCheck
+	Move      Move
+	unsealed  unsealedMarker
+	legacy    doubtFile
 
+	Unadopted    Unadopted
 	displacement displacement
 	aside        asideWAL
 
@@ -157,9 +157,6 @@ type Database struct {
 	state fileState
 	// checkpointer runs while the database is open. Guarded by the content mutex.
 	checkpointer *checkpointer
-	// frozen holds the write lock while the handle is Frozen. Guarded by the content mutex.
-	frozen  *frozenFile
-	retired bool // see Retire; guarded by the content mutex
 	// capture reads new commits from the WAL on the primary. It is nil while no capture is running. Guarded by
 	// the content mutex.
 	capture *capture.Capture
@@ -226,7 +223,7 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	d.Warning = LossWarning{node: s, name: name, at: &d.Location, progress: d.Progress}
 	d.Modes = Modes{node: s, name: name, at: &d.Location}
 	d.unsealed = unsealedMarker{node: s, name: name, at: &d.Location}
-	d.comparison = comparisonFile(filepath.Join(dir, "comparison.json"))
+	d.Unadopted = Unadopted{d: d, comparison: comparisonFile(filepath.Join(dir, "comparison.json"))}
 	d.legacy = doubtFile(filepath.Join(dir, "doubt"))
 	d.Mount = Mount{node: s, name: name, at: &d.Location, history: &d.History,
 		links: pathLinks{path: path, file: filepath.Join(dir, "links.json")}}
@@ -264,7 +261,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	if d.state.isOpen() {
 		return nil
 	}
-	if err := d.thawLocked(); err != nil {
+	if err := d.Unadopted.thawLocked(); err != nil {
 		return err
 	}
 	if err := d.CheckVolume(); err != nil {
@@ -494,7 +491,7 @@ func (d *Database) openReplica(ctx context.Context) error {
 	if !replace {
 		return fmt.Errorf("replicate to %s: %w", d.Path, ErrForeign)
 	}
-	if err := d.ReplaceForeign(ctx); err != nil {
+	if err := d.Unadopted.ReplaceForeign(ctx); err != nil {
 		return err
 	}
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)

@@ -12,7 +12,8 @@ import (
 // InitializeEmpty turns a zero-length file that an application has open into a database without tables, which a follower
 // then fills in place. Otherwise the first replica would replace the file, and the application would combine the unlinked
 // file with the replica's WAL. A file that no process has open is left to be replaced, which needs less disk space.
-func (d *Database) InitializeEmpty() {
+func (u *Unadopted) InitializeEmpty() {
+	d := u.d
 	// In the application's process, checkUnopened would drop the application's locks.
 	if d.History.exists() || d.Embedded || d.Replace || !d.emptied() {
 		return

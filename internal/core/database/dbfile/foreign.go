@@ -20,10 +20,10 @@ const freezeWait = 5 * time.Second
 // freeze takes the write lock of a database file, so that applications cannot change the file while this node
 // examines or modifies it. The node must not already have the file open. freeze waits at most freezeWait for
 // the lock.
-func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, error) {
+func (u *Unadopted) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, error) {
 	ctx, cancel := context.WithTimeout(ctx, freezeWait)
 	defer cancel()
-	return sqlitedb.Freeze(ctx, path, d.Embedded)
+	return sqlitedb.Freeze(ctx, path, u.d.Embedded)
 }
 
 // ReplaceForeign renames an unrelated file that occupies the replica's path. The database must be closed.
@@ -31,11 +31,12 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 // The file is first made read-only, so that an application cannot keep committing to it unnoticed. After the
 // rename, ReplaceForeign restores the file's original write access, but only if it can confirm that no process
 // has the file open.
-func (d *Database) ReplaceForeign(ctx context.Context) error {
-	if err := d.Thaw(); err != nil {
+func (u *Unadopted) ReplaceForeign(ctx context.Context) error {
+	d := u.d
+	if err := u.Thaw(); err != nil {
 		return err
 	}
-	f, err := d.freeze(ctx, d.Path)
+	f, err := u.freeze(ctx, d.Path)
 	if reason := sqlitedb.Refused(err); reason != "" && reason != sqlitedb.Exclusive {
 		// This node cannot open the file as a database, so it cannot make it read-only. Just rename it.
 		return d.moveAside()
@@ -54,7 +55,7 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.renameAside(aside, d.warnRenamed); err != nil || was > sqlitefile.MarkWAL {
 		return err
 	}
-	if err := d.unfenceAside(ctx, aside, was); err != nil {
+	if err := u.unfenceAside(ctx, aside, was); err != nil {
 		d.Logger.Warn("the renamed file stays read-only; lsnode release makes it writable", "database", d.Name,
 			"path", aside, "reason", err)
 	}
@@ -64,15 +65,15 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 // unfenceAside restores write access to a file that was renamed to make room for the replica. The file was made
 // read-only by changing one byte of its header, and the caller passes that byte's original value. unfenceAside
 // fails if any process may have the file open.
-func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) error {
-	if d.Embedded { // The application shares this process, and closing any descriptor of the file would drop its locks.
+func (u *Unadopted) unfenceAside(ctx context.Context, aside string, mark byte) error {
+	if u.d.Embedded { // The application shares this process, and closing any descriptor of the file would drop its locks.
 		return errors.New("the application in this process may have it open")
 	}
-	d.forgetSQL(ctx)
+	u.d.forgetSQL(ctx)
 	if err := checkUnopened(aside); err != nil {
 		return err
 	}
-	f, err := d.freeze(ctx, aside)
+	f, err := u.freeze(ctx, aside)
 	if err != nil {
 		return err
 	}

@@ -82,11 +82,11 @@ func (f comparisonFile) write(r comparisonRecord) error {
 // database starts, the cluster must pick one host's copy as the initial content, and comparison.json tracks
 // that decision. Once the database has a transaction log, updateComparisonLocked does nothing. The caller holds
 // the d.content mutex.
-func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error {
-	if d.History.exists() {
+func (u *Unadopted) updateComparisonLocked(change func(*comparisonRecord)) error {
+	if u.d.History.exists() {
 		return nil
 	}
-	old, err := d.comparison.read()
+	old, err := u.comparison.read()
 	if err != nil {
 		return err
 	}
@@ -95,17 +95,17 @@ func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error 
 	if change(&r); r == old {
 		return nil
 	}
-	return d.comparison.write(r)
+	return u.comparison.write(r)
 }
 
 // Comparison returns the cluster's progress in choosing this database's initial content, as stored on this
 // host. Several hosts may already have a copy of a new database, and the cluster must pick one. Comparison
 // returns nil if no choice is pending.
-func (d *Database) Comparison() (*Comparison, error) {
-	if d.History.exists() {
+func (u *Unadopted) Comparison() (*Comparison, error) {
+	if u.d.History.exists() {
 		return nil, nil
 	}
-	r, err := d.comparison.read()
+	r, err := u.comparison.read()
 	if err != nil || r.Version == 0 {
 		return nil, err
 	}
@@ -114,15 +114,15 @@ func (d *Database) Comparison() (*Comparison, error) {
 
 // RecordComparison durably records that the cluster has yet to pick one host's copy of this database as the
 // initial content. It does nothing if replication of the database has already started on this node.
-func (d *Database) RecordComparison(c Comparison) error {
-	defer d.LockContent()()
-	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
+func (u *Unadopted) RecordComparison(c Comparison) error {
+	defer u.d.LockContent()()
+	return u.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
 }
 
 // EndComparison deletes the saved state of a comparison and unlocks this host's database file. A comparison is
 // how the cluster picks a new database's initial content from the files that its hosts already have.
-func (d *Database) EndComparison() error {
-	return errors.Join(durable.Remove(string(d.comparison)), d.Thaw())
+func (u *Unadopted) EndComparison() error {
+	return errors.Join(durable.Remove(string(u.comparison)), u.Thaw())
 }
 
 // FreezeInitial takes the write lock of a database file that is not replicated yet, and returns the file's
@@ -130,30 +130,31 @@ func (d *Database) EndComparison() error {
 // initial content. FreezeInitial also stores the checksum on disk. Repeated calls do not reread a file that is
 // still locked and unchanged.
 //
-// [Database.Thaw], [Database.EndComparison] and [Database.Open] release the lock.
-func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
-	defer d.LockContent()()
-	if err := d.freezeLocked(ctx); err != nil {
+// [Unadopted.Thaw], [Unadopted.EndComparison] and [Database.Open] release the lock.
+func (u *Unadopted) FreezeInitial(ctx context.Context) (InitialFile, error) {
+	defer u.d.LockContent()()
+	if err := u.freezeLocked(ctx); err != nil {
 		return InitialFile{}, err
 	}
-	file := d.frozen.InitialFile
-	return file, d.updateComparisonLocked(func(r *comparisonRecord) { r.Checksum = file.Checksum })
+	file := u.frozen.InitialFile
+	return file, u.updateComparisonLocked(func(r *comparisonRecord) { r.Checksum = file.Checksum })
 }
 
 // freezeLocked takes the write lock of a database file that is not replicated yet, so that the file stays
-// unchanged, and computes its checksum. It keeps the locked file and the checksum in d.frozen. The caller holds
+// unchanged, and computes its checksum. It keeps the locked file and the checksum in u.frozen. The caller holds
 // the d.content mutex.
-func (d *Database) freezeLocked(ctx context.Context) error {
+func (u *Unadopted) freezeLocked(ctx context.Context) error {
+	d := u.d
 	if d.state.isOpen() || d.History.exists() {
 		return fmt.Errorf("compare %s: it is already being replicated", d.Path)
 	}
-	if d.frozenLocked() {
+	if u.frozenLocked() {
 		return nil
 	}
 	if err := release.Reclaim(ctx, d.Path, d.Embedded); err != nil {
 		return err
 	}
-	f, err := d.freeze(ctx, d.Path)
+	f, err := u.freeze(ctx, d.Path)
 	if err != nil {
 		return err
 	}
@@ -162,7 +163,7 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	d.frozen = &frozenFile{f, InitialFile{Size: int64(count) * int64(f.PageSize()), Modified: f.Modified(),
+	u.frozen = &frozenFile{f, InitialFile{Size: int64(count) * int64(f.PageSize()), Modified: f.Modified(),
 		Checksum: uint64(sum)}}
 	d.state.setHandle(reconcile.Frozen)
 	return nil
@@ -170,26 +171,26 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 
 // frozenLocked reports whether this node still holds the write lock that freezeLocked took on the database
 // file. If the file has been moved or overwritten since, it releases the lock and returns false.
-func (d *Database) frozenLocked() bool {
-	if d.state.get().Handle == reconcile.Frozen && d.frozen.Stale() {
-		_ = d.thawLocked() // safe to ignore: nothing was written
+func (u *Unadopted) frozenLocked() bool {
+	if u.d.state.get().Handle == reconcile.Frozen && u.frozen.Stale() {
+		_ = u.thawLocked() // safe to ignore: nothing was written
 	}
-	return d.state.get().Handle == reconcile.Frozen
+	return u.d.state.get().Handle == reconcile.Frozen
 }
 
-// Thaw releases the write lock that [Database.FreezeInitial] took, if it is held.
-func (d *Database) Thaw() error {
-	defer d.LockContent()()
-	return d.thawLocked()
+// Thaw releases the write lock that [Unadopted.FreezeInitial] took, if it is held.
+func (u *Unadopted) Thaw() error {
+	defer u.d.LockContent()()
+	return u.thawLocked()
 }
 
-func (d *Database) thawLocked() error {
-	if d.state.get().Handle != reconcile.Frozen {
+func (u *Unadopted) thawLocked() error {
+	if u.d.state.get().Handle != reconcile.Frozen {
 		return nil
 	}
-	f := d.frozen
-	d.frozen = nil
-	d.state.setHandle(reconcile.Closed)
+	f := u.frozen
+	u.frozen = nil
+	u.d.state.setHandle(reconcile.Closed)
 	return f.Close()
 }
 
@@ -200,25 +201,26 @@ func (d *Database) thawLocked() error {
 //   - A tenant of a running cluster is quarantined. After a failover, the next primary may have decided without
 //     seeing this file, so the operator may not know of it.
 //   - Any other file is renamed.
-func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
-	r, err := d.comparison.read()
+func (u *Unadopted) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
+	d := u.d
+	r, err := u.comparison.read()
 	if err != nil || r.Version == 0 {
 		return err
 	}
-	if r.Checksum != 0 && d.Unadopted(ctx) {
-		known, sum, err := d.recogniseOrdinary(ctx, lookup)
+	if r.Checksum != 0 && u.IsCandidate(ctx) {
+		known, sum, err := u.recogniseOrdinary(ctx, lookup)
 		switch {
 		case err != nil, known, sum != r.Checksum:
 		case !r.Bootstrap && d.Supersedes != nil && d.Supersedes(d.Name):
-			err = d.QuarantineForeign(ctx)
+			err = u.QuarantineForeign(ctx)
 		default:
-			err = d.ReplaceForeign(ctx)
+			err = u.ReplaceForeign(ctx)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return durable.Remove(string(d.comparison))
+	return durable.Remove(string(u.comparison))
 }
 
 // recogniseOrdinary tries to reuse an existing, writable database file as this node's replica. It succeeds if
@@ -227,12 +229,12 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 // The file stays write-locked until it is opened as a replica. At that point, an application may manage to
 // write before the file becomes read-only. [Database.Settle] detects such a write and copies the file to the
 // quarantine directory, where an operator can recover the data.
-func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
-	defer d.LockContent()()
-	if err := d.freezeLocked(ctx); err != nil {
+func (u *Unadopted) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
+	defer u.d.LockContent()()
+	if err := u.freezeLocked(ctx); err != nil {
 		return false, 0, err
 	}
-	f := d.frozen
+	f := u.frozen
 	at, err := lookup(ctx, walstream.Checksum(f.Checksum))
 	if err != nil || at.IsZero() {
 		return false, f.Checksum, err
@@ -241,8 +243,8 @@ func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup)
 	// mode, and the read-only flag would block that write.
 	if f.WAL() {
 		if err := f.SetMark(ctx, sqlitefile.MarkFenced); err != nil {
-			return false, f.Checksum, errors.Join(err, d.thawLocked())
+			return false, f.Checksum, errors.Join(err, u.thawLocked())
 		}
 	}
-	return true, f.Checksum, d.beginLogAt(ctx, at, f.PageSize(), uint32(f.Size/int64(f.PageSize())))
+	return true, f.Checksum, u.beginLogAt(ctx, at, f.PageSize(), uint32(f.Size/int64(f.PageSize())))
 }

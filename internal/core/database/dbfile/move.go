@@ -77,7 +77,7 @@ func (m *Move) Freeze(ctx context.Context) (*FrozenFormer, error) {
 		return nil, m.end()
 	}
 	file := at.Pin()
-	frozen, err := m.d.freeze(ctx, at.Path)
+	frozen, err := m.d.Unadopted.freeze(ctx, at.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (m *Move) end() error {
 // other file stays unchanged.
 func (m *Move) OpenToFill(ctx context.Context, known func(walstream.Checksum) bool) error {
 	d := m.d
-	content, err := d.Inspect(ctx)
+	content, err := d.Unadopted.Inspect(ctx)
 	if err == nil && content != NoRows {
 		err = m.checkKnown(ctx, known)
 	}
@@ -157,7 +157,7 @@ func (m *Move) OpenToFill(ctx context.Context, known func(walstream.Checksum) bo
 
 // checkKnown returns [ErrForeign] unless known accepts the checksum of the closed file at the new path.
 func (m *Move) checkKnown(ctx context.Context, known func(walstream.Checksum) bool) error {
-	f, err := m.d.freeze(ctx, m.d.Path)
+	f, err := m.d.Unadopted.freeze(ctx, m.d.Path)
 	if err != nil {
 		return err
 	}

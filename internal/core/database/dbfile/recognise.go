@@ -16,13 +16,14 @@ import (
 //
 // Recognise leaves any other file unchanged. It does nothing if this node already has a transaction log for the
 // database.
-func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
+func (u *Unadopted) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
+	d := u.d
 	if d.History.exists() {
 		return false, nil
 	}
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); ordinary {
-		if known, _, err = d.recogniseOrdinary(ctx, lookup); !known {
-			err = errors.Join(err, d.Thaw())
+		if known, _, err = u.recogniseOrdinary(ctx, lookup); !known {
+			err = errors.Join(err, u.Thaw())
 		}
 		return known, err
 	}
@@ -42,12 +43,13 @@ func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known 
 	if err != nil || at.IsZero() {
 		return false, err
 	}
-	return true, d.beginLogAt(ctx, at, d.File.PageSize(), d.Table.PageCount())
+	return true, u.beginLogAt(ctx, at, d.File.PageSize(), d.Table.PageCount())
 }
 
 // beginLogAt durably starts the database's transaction log at the given position. The caller has verified that
 // the existing file has the content of that position.
-func (d *Database) beginLogAt(ctx context.Context, at walstream.Position, pageSize, pageCount uint32) error {
+func (u *Unadopted) beginLogAt(ctx context.Context, at walstream.Position, pageSize, pageCount uint32) error {
+	d := u.d
 	base := walstream.Header{Database: d.Name, Kind: walstream.KindBase, PageSize: pageSize, PageCount: pageCount,
 		Time: time.Now(), Post: at}
 	if err := d.TXLog.Base(&base); err != nil {

@@ -14,10 +14,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
+// Unadopted handles the file at a database's path until that file is replicated. It inspects the file, offers it as the
+// database's initial content, reuses it as the replica, or moves it out of the way.
+type Unadopted struct {
+	d          *Database
+	comparison comparisonFile
+	// frozen holds the write lock while the handle is Frozen. Guarded by the content mutex.
+	frozen  *frozenFile
+	retired bool // see [Database.Retire]; guarded by the content mutex
+}
+
 // Rows says whether a file has application rows.
 type Rows int
 
-// Results of [Database.Inspect].
+// Results of [Unadopted.Inspect].
 const (
 	NoRows       Rows = iota // also for a missing file, and for one that is not a SQLite database
 	WritableRows             // an application may have committed the rows to this file
@@ -26,28 +36,30 @@ const (
 )
 
 // Inspect returns the content of the database's file, with an error if that is unknown. A file that an application or
-// [Database.FreezeInitial] has locked is assumed to have rows.
-func (d *Database) Inspect(ctx context.Context) (Rows, error) {
+// [Unadopted.FreezeInitial] has locked is assumed to have rows.
+func (u *Unadopted) Inspect(ctx context.Context) (Rows, error) {
+	d := u.d
 	defer d.LockContent()()
 	// The file may be a backup or a temporary file, whose owner expects no lock, and would not remove a new WAL.
-	if !d.frozenLocked() && d.File == nil && !d.retired && !d.Missing() {
+	if !u.frozenLocked() && d.File == nil && !u.retired && !d.Missing() {
 		if mark, rowless, err := sqlitedb.Glance(d.Path, d.Embedded); err == nil {
-			return d.classifyRows(mark, rowless), nil
+			return u.classifyRows(mark, rowless), nil
 		}
 	}
-	return d.inspectLocked(ctx)
+	return u.inspectLocked(ctx)
 }
 
-func (d *Database) inspectLocked(ctx context.Context) (Rows, error) {
-	switch frozen := d.frozenLocked(); { // also releases a stale lock
+func (u *Unadopted) inspectLocked(ctx context.Context) (Rows, error) {
+	d := u.d
+	switch frozen := u.frozenLocked(); { // also releases a stale lock
 	case d.Missing():
 		return NoRows, nil
-	case d.retired:
+	case u.retired:
 		return UnknownRows, errors.New("the database was closed meanwhile")
 	case frozen:
 		return WritableRows, nil
 	case d.File != nil:
-		return d.contentOf(ctx, d.File)
+		return u.contentOf(ctx, d.File)
 	}
 	file, err := sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Shared: d.Embedded})
 	switch sqlitedb.Refused(err) {
@@ -65,10 +77,10 @@ func (d *Database) inspectLocked(ctx context.Context) (Rows, error) {
 		return UnknownRows, err
 	}
 	defer file.Close() // nothing is written
-	return d.contentOf(ctx, file)
+	return u.contentOf(ctx, file)
 }
 
-func (d *Database) contentOf(ctx context.Context, file *sqlitedb.DB) (Rows, error) {
+func (u *Unadopted) contentOf(ctx context.Context, file *sqlitedb.DB) (Rows, error) {
 	conn, err := file.Conn(ctx)
 	if err != nil {
 		return UnknownRows, err
@@ -79,14 +91,14 @@ func (d *Database) contentOf(ctx context.Context, file *sqlitedb.DB) (Rows, erro
 		return UnknownRows, err
 	}
 	mark, _ := sqlitefile.CurrentMark(file.Files()) // in doubt, the file counts as writable
-	return d.classifyRows(mark, rowless), nil
+	return u.classifyRows(mark, rowless), nil
 }
 
-func (d *Database) classifyRows(mark byte, rowless bool) Rows {
+func (u *Unadopted) classifyRows(mark byte, rowless bool) Rows {
 	switch {
 	case rowless:
 		return NoRows
-	case mark > sqlitefile.MarkWAL && !d.History.exists(): // The node fences a logged file, which keeps the application's commits.
+	case mark > sqlitefile.MarkWAL && !u.d.History.exists(): // The node fences a logged file, which keeps the application's commits.
 		return FencedRows
 	}
 	return WritableRows
@@ -96,7 +108,7 @@ func (d *Database) classifyRows(mark byte, rowless bool) Rows {
 // inspection would drop that one's locks.
 func (d *Database) Retire() {
 	defer d.LockContent()()
-	d.retired = true
+	d.Unadopted.retired = true
 	d.displaced.CompareAndDelete(d.Name, &d.displacement)
 	d.displacement.unwatch()
 }
@@ -110,14 +122,14 @@ func CreatedAt(path string) time.Time {
 	return at
 }
 
-// Unadopted reports whether the file could become a database's initial content: it has rows, and this node has never
-// replicated it. To prove that a file has no rows, use [Database.Inspect].
-func (d *Database) Unadopted(ctx context.Context) bool {
-	defer d.LockContent()()
-	if d.History.exists() {
+// IsCandidate reports whether the file could become a database's initial content: it has rows, and this node has never
+// replicated it. To prove that a file has no rows, use [Unadopted.Inspect].
+func (u *Unadopted) IsCandidate(ctx context.Context) bool {
+	defer u.d.LockContent()()
+	if u.d.History.exists() {
 		return false
 	}
-	content, err := d.inspectLocked(ctx)
+	content, err := u.inspectLocked(ctx)
 	return err == nil && content != NoRows
 }
 
@@ -125,7 +137,8 @@ func (d *Database) Unadopted(ctx context.Context) bool {
 // example to a full disk, it is only renamed, and the status warns of it. The database must be closed.
 //
 // The file is fenced before it is copied, and removed after that, so a crash can cause a second copy but no loss.
-func (d *Database) QuarantineForeign(ctx context.Context) error {
+func (u *Unadopted) QuarantineForeign(ctx context.Context) error {
+	d := u.d
 	// A link can lead to any file of the host, which the following steps would fence and remove.
 	if _, err := os.Readlink(d.Path); err == nil {
 		return fmt.Errorf("it is a symbolic link, which is not followed: %w (%w)", ErrForeign, ErrUnrecognised)
@@ -145,7 +158,7 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 		return err
 	}
 	if copyErr != nil {
-		if err := d.ReplaceForeign(ctx); err != nil {
+		if err := u.ReplaceForeign(ctx); err != nil {
 			return errors.Join(copyErr, err)
 		}
 		d.Warning.noteRenamed()
@@ -169,12 +182,13 @@ func (d *Database) QuarantineForeign(ctx context.Context) error {
 }
 
 // ClearForeign quarantines any unrelated file at the path of a database that this node has not replicated yet.
-func (d *Database) ClearForeign(ctx context.Context) error {
+func (u *Unadopted) ClearForeign(ctx context.Context) error {
+	d := u.d
 	if d.History.exists() || d.Missing() {
 		return nil
 	}
 	if err := d.openReplica(ctx); !errors.Is(err, ErrForeign) && sqlitedb.Refused(err) != sqlitedb.NoAccess {
 		return ignore(err, ErrAbsent)
 	}
-	return d.QuarantineForeign(ctx)
+	return u.QuarantineForeign(ctx)
 }

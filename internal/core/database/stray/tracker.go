@@ -237,7 +237,7 @@ func (e *entry) inspect(ctx context.Context, d *database.Database, now bool) (db
 		return dbfile.WritableRows, nil
 	}
 	if now || !e.inspected {
-		e.content, e.err = d.Inspect(ctx)
+		e.content, e.err = d.Unadopted.Inspect(ctx)
 		e.inspected = e.err == nil
 	}
 	return e.content, e.err

@@ -48,7 +48,7 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 // comparing reports whether the hosts are still comparing their existing files to choose the initial content of
 // the new database d. It also returns true if the stored record of that comparison cannot be read.
 func comparing(d *database.Database) bool {
-	c, err := d.Comparison()
+	c, err := d.Unadopted.Comparison()
 	return c != nil || err != nil
 }
 
@@ -60,11 +60,11 @@ func comparing(d *database.Database) bool {
 func (f *Files) chooseOwn(ctx context.Context) error {
 	var chosen []*database.Database
 	for _, d := range f.Databases.All() {
-		c, err := d.Comparison()
+		c, err := d.Unadopted.Comparison()
 		if err != nil {
 			return err
 		}
-		if c != nil && (!c.Several || d.Unadopted(ctx)) {
+		if c != nil && (!c.Several || d.Unadopted.IsCandidate(ctx)) {
 			defer f.Prefer(d.Name)()
 			chosen = append(chosen, d)
 		}

@@ -83,7 +83,7 @@ func (f *Files) Close() {
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
-			if err := d.RecordComparison(dbfile.Comparison{Bootstrap: true, Hosts: hosts}); err != nil {
+			if err := d.Unadopted.RecordComparison(dbfile.Comparison{Bootstrap: true, Hosts: hosts}); err != nil {
 				return fmt.Errorf("bootstrap database %s: %w", name, err)
 			}
 		}
@@ -97,7 +97,7 @@ func (f *Files) Expect(hosts int) error {
 //   - an empty Holder: no change of primary is needed, and this node can open the database.
 //   - an error: the decision must wait, for example because the files differ.
 func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
-	own, err := d.Comparison()
+	own, err := d.Unadopted.Comparison()
 	if err != nil {
 		return Holder{}, err
 	}
@@ -153,7 +153,7 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	// This node will download the database, so its own file must be renamed first. ResolveComparison does that
 	// if its callback does not recognize the file's checksum. The callback defined above recognizes none. The
 	// file is left in place if it has changed since the hosts compared their files.
-	return Holder{}, d.ResolveComparison(ctx, never)
+	return Holder{}, d.Unadopted.ResolveComparison(ctx, never)
 }
 
 // hosts returns the permanent members that store databases.

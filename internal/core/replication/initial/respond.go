@@ -95,11 +95,11 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	}
 	defer f.reading.Delete(d.Name)
 	own.Chosen = f.isChosen(d.Name)
-	if own.Pending, err = d.Comparison(); err != nil {
+	if own.Pending, err = d.Unadopted.Comparison(); err != nil {
 		return own, err
 	}
-	if own.Rows = d.Unadopted(ctx); own.Rows && r.Freeze {
-		file, err := d.FreezeInitial(ctx)
+	if own.Rows = d.Unadopted.IsCandidate(ctx); own.Rows && r.Freeze {
+		file, err := d.Unadopted.FreezeInitial(ctx)
 		if err != nil {
 			return own, err
 		}
@@ -126,7 +126,7 @@ func (f *Files) accept(o outcome) error {
 
 func record(d *database.Database, o outcome) error {
 	if o.Pending == nil {
-		return d.EndComparison()
+		return d.Unadopted.EndComparison()
 	}
-	return d.RecordComparison(*o.Pending)
+	return d.Unadopted.RecordComparison(*o.Pending)
 }
