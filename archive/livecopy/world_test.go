@@ -16,6 +16,7 @@ import (
 
 	_ "github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/restore"
@@ -169,7 +170,7 @@ func (w *world) snapshot() {
 	w.t.Helper()
 	c := w.timeline[len(w.timeline)-1]
 	h := ltxfile.Header{PageSize: c.PageSize, Commit: c.PageCount, Min: 1, Max: c.Post.TXID, Time: c.Time}
-	f, err := ltxfile.Snapshot(w.t.Context(), w.t.TempDir(), h, func(no uint32, dst []byte) error {
+	f, err := archivetest.Snapshot(w.t.Context(), w.t.TempDir(), h, func(no uint32, dst []byte) error {
 		copy(dst, c.file[int(no-1)*len(dst):])
 		return nil
 	})

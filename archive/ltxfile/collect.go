@@ -23,7 +23,7 @@ const collectInMemory = 16 << 20
 // ErrPageSize means that pages of different sizes were added to one file.
 var ErrPageSize = errors.New("page size has changed")
 
-// Collector merges consecutive transactions or LTX files into one LTX file that has the newest version of each
+// Collector merges consecutive transactions into one LTX file that has the newest version of each
 // page. It collects pages in memory, in a batch. When the batch reaches collectInMemory bytes, it is written to
 // an unnamed temporary file as a run, which is a sequence sorted by page number. [Collector.Build] then merges
 // all collected pages, optionally on top of an existing snapshot.
@@ -35,7 +35,7 @@ var ErrPageSize = errors.New("page size has changed")
 type Collector struct {
 	dir      string
 	pageSize uint32
-	commit   uint32 // Database size in pages after the last added transaction or file.
+	commit   uint32 // Database size in pages after the last added transaction.
 	// minCommit is the smallest page count that the database had during the collected transactions. Pages
 	// beyond that count were truncated, so their earlier contents are obsolete.
 	minCommit uint32
@@ -107,28 +107,8 @@ func (c *Collector) Add(t *walstream.Txn) error {
 	return nil
 }
 
-// AddFile reads r to its end and adds its pages. After an error the collector is unusable.
-func (c *Collector) AddFile(r *Reader) error {
-	h := r.Header()
-	if err := c.begin(h.PageSize, h.Commit); err != nil {
-		return err
-	}
-	for data := make([]byte, h.PageSize); ; {
-		no, err := r.Next(data)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if err := c.put(no, data); err != nil {
-			return err
-		}
-	}
-}
-
-// begin prepares the collector for the pages of the next transaction or file. The commit argument is the
-// database's size in pages after that transaction or file. If the database shrinks, collected pages beyond the
+// begin prepares the collector for the pages of the next transaction. The commit argument is the
+// database's size in pages after that transaction. If the database shrinks, collected pages beyond the
 // new size are dropped.
 func (c *Collector) begin(pageSize, commit uint32) error {
 	if c.steps > 0 && pageSize != c.pageSize {

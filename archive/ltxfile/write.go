@@ -2,7 +2,6 @@ package ltxfile
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
-	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // File is a complete LTX file, ready for upload. The caller must close it.
@@ -90,40 +88,3 @@ func (w *writer) finish() (*File, error) {
 
 // abort releases the writer's resources.
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
-
-// Snapshot builds an LTX file that holds an entire database. It calls the read callback for each page, except
-// SQLite's lock-byte page. A large snapshot spills to a temporary file in dir.
-//
-// If lsnode has made the database read-only, Snapshot omits that flag, so that a restored database is writable.
-func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (*File, error) {
-	w, err := newWriter(dir, h)
-	if err != nil {
-		return nil, err
-	}
-	data, skip := make([]byte, h.PageSize), sqlitefile.LockBytePage(h.PageSize)
-	for no := uint32(1); no <= h.Commit && no != 0; no++ {
-		if no == skip {
-			continue
-		}
-		if err := ctx.Err(); err != nil {
-			return nil, errors.Join(err, w.abort())
-		}
-		if err := read(no, data); err != nil {
-			return nil, errors.Join(err, w.abort())
-		}
-		if no == 1 {
-			clearFence(data)
-		}
-		if err := w.page(no, data); err != nil {
-			return nil, errors.Join(err, w.abort())
-		}
-	}
-	return w.finish()
-}
-
-// clearFence removes lsnode's read-only flag from the database header in page1, if the flag is set.
-func clearFence(page1 []byte) {
-	if h, err := sqlitefile.ParseDBHeader(page1); err == nil && h.WriteVersion == sqlitefile.MarkFenced {
-		sqlitefile.SetMark(page1, sqlitefile.MarkWAL)
-	}
-}

@@ -76,7 +76,7 @@ func TestStaleDestinationIsInexact(t *testing.T) {
 		places = append(places, restore.Destination{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
 	}
 	exact := func(txid walstream.TXID) bool {
-		p, _, err := restore.Newest(t.Context(), places, "app", restore.Target{Time: archivetest.Time(txid)}, time.Minute)
+		p, _, err := restore.Search{Timeout: time.Minute}.Newest(t.Context(), places, "app", restore.Target{Time: archivetest.Time(txid)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -32,7 +32,7 @@ func TestStaleDestinationHasDeletedDatabase(t *testing.T) {
 	}
 	want := func(target restore.Target, txid walstream.TXID, wantErr error) {
 		t.Helper()
-		p, _, err := restore.Newest(t.Context(), places, "app", target, time.Minute)
+		p, _, err := restore.Search{Timeout: time.Minute}.Newest(t.Context(), places, "app", target)
 		if !errors.Is(err, wantErr) || err == nil && p.Position.TXID != txid {
 			t.Errorf("%+v: %+v, %v; want transaction %d, %v", target, p, err, txid, wantErr)
 		}

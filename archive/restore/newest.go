@@ -16,7 +16,7 @@ type Destination struct {
 	Open func(context.Context) (store.Store, error) // connects to the destination; called at most once per search
 }
 
-// Patience is a long timeout for [Newest]. Use it if giving up on a slow archive destination could lose data,
+// Patience is a long timeout for [Search.Newest]. Use it if giving up on a slow archive destination could lose data,
 // because that destination may have the newest commits. It allows for listing hundreds of thousands of objects.
 const Patience = 10 * time.Minute
 
@@ -39,14 +39,6 @@ type Search struct {
 	OnWait func(url string)
 	// OnTimeout, if set, is called for each destination that has not responded when Timeout expires.
 	OnTimeout func(url string)
-}
-
-// Newest searches several archive destinations for the named database, and returns the newest state that can be
-// restored for target. Once one destination has a match, the others get the given timeout to respond. See
-// [Search.Newest] for details.
-func Newest(ctx context.Context, places []Destination, name string, target Target,
-	timeout time.Duration) (best *Point, rest []error, err error) {
-	return Search{Timeout: timeout}.Newest(ctx, places, name, target)
 }
 
 // Newest searches several archive destinations for the named database, and returns the newest state that can be

@@ -53,7 +53,7 @@ func TestNewest(t *testing.T) {
 						URL: []string{"first", "second"}[i], Open: func(context.Context) (store.Store, error) { return st, nil },
 					})
 				}
-				p, rest, err := restore.Newest(t.Context(), places, "app", restore.Target{TXID: tt.target, Before: true}, 10*time.Second)
+				p, rest, err := restore.Search{Timeout: 10 * time.Second}.Newest(t.Context(), places, "app", restore.Target{TXID: tt.target, Before: true})
 				if tt.want == "" {
 					if err == nil || strings.Count(err.Error(), "the disk is gone") != 2 {
 						t.Errorf("no place serves: %v", err)
@@ -95,7 +95,7 @@ func TestUse(t *testing.T) {
 		}
 		places = append(places, restore.Destination{URL: url, Open: func(context.Context) (store.Store, error) { return st, nil }})
 	}
-	p, _, err := restore.Newest(t.Context(), places, "app", restore.Target{}, time.Second)
+	p, _, err := restore.Search{Timeout: time.Second}.Newest(t.Context(), places, "app", restore.Target{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func TestUse(t *testing.T) {
 		t.Errorf("of the damaged ones it says %v", said)
 	}
 	places = places[:2]
-	if p, _, err = restore.Newest(t.Context(), places, "app", restore.Target{}, time.Second); err != nil {
+	if p, _, err = (restore.Search{Timeout: time.Second}).Newest(t.Context(), places, "app", restore.Target{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.Use(t.Context(), func(error) {}, use); !errors.Is(err, restore.ErrDamaged) {
@@ -142,10 +142,10 @@ func TestUseStalledDownload(t *testing.T) {
 				if tt.second != "" {
 					archivetest.Build(t, second, "app", tt.second)
 				}
-				p, _, err := restore.Newest(t.Context(), []restore.Destination{
+				p, _, err := restore.Search{Timeout: restore.ShortPatience}.Newest(t.Context(), []restore.Destination{
 					{URL: "first", Open: func(context.Context) (store.Store, error) { return first, nil }},
 					{URL: "second", Open: func(context.Context) (store.Store, error) { return second, nil }},
-				}, "app", restore.Target{}, restore.ShortPatience)
+				}, "app", restore.Target{})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -334,7 +334,7 @@ func TestRestoreInBoundedMemory(t *testing.T) {
 	}
 	random := rand.NewChaCha8([32]byte{3})
 	h := ltxfile.Header{PageSize: pageSize, Commit: pages, Min: 1, Max: 1, Time: archivetest.Time(1)}
-	f, err := ltxfile.Snapshot(t.Context(), t.TempDir(), h, func(_ uint32, dst []byte) error {
+	f, err := archivetest.Snapshot(t.Context(), t.TempDir(), h, func(_ uint32, dst []byte) error {
 		_, err := random.Read(dst)
 		return err
 	})

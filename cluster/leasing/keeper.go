@@ -407,8 +407,3 @@ func (l Lease) WatchRenewal() (renewed func() bool) {
 // Until returns the lease's current expiry time, for comparison with time.Now. While a sole voter holds the
 // lease, that time is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }
-
-// Deadline returns when the lease expires on CLOCK_BOOTTIME, which all processes of a host share. It returns
-// zero before a quorum has granted the lease and after the lease has ended permanently. While a sole voter
-// holds the lease, it returns the largest Duration.
-func (l Lease) Deadline() time.Duration { return l.keeper.Until() }

@@ -41,11 +41,6 @@ type Endpoint struct {
 	Closed  bool   `json:"closed,omitempty"` // true if a token is required even to read status
 }
 
-// WriteAddress calls [WriteEndpoint] for an endpoint without TLS.
-func WriteAddress(dataDir string, address net.Addr) error {
-	return WriteEndpoint(dataDir, Endpoint{Address: address.String()})
-}
-
 // WriteEndpoint atomically records e in the data directory. The file need not survive a power loss, because
 // the node rewrites it at every start.
 func WriteEndpoint(dataDir string, e Endpoint) error {
@@ -58,12 +53,6 @@ func WriteEndpoint(dataDir string, e Endpoint) error {
 		return fmt.Errorf("write http address: %w", err)
 	}
 	return nil
-}
-
-// ReadAddress is like [ReadEndpoint] but returns only the address.
-func ReadAddress(dataDir string) (string, error) {
-	e, err := ReadEndpoint(dataDir)
-	return e.Address, err
 }
 
 // ReadEndpoint returns the endpoint recorded in a data directory. The node may have stopped since recording

@@ -11,7 +11,7 @@ import (
 
 func TestAddress(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := ReadAddress(dir); !errors.Is(err, ErrNoAddress) {
+	if _, err := ReadEndpoint(dir); !errors.Is(err, ErrNoAddress) {
 		t.Errorf("no file: %v", err)
 	}
 	for _, tt := range []struct{ listens, dial string }{
@@ -24,11 +24,11 @@ func TestAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := WriteAddress(dir, address); err != nil {
+		if err := WriteEndpoint(dir, Endpoint{Address: address.String()}); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := ReadAddress(dir); err != nil || got != tt.dial {
-			t.Errorf("%s: read %s, %v, want %s", tt.listens, got, err, tt.dial)
+		if got, err := ReadEndpoint(dir); err != nil || got.Address != tt.dial {
+			t.Errorf("%s: read %s, %v, want %s", tt.listens, got.Address, err, tt.dial)
 		}
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
@@ -38,8 +38,8 @@ func TestAddress(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, addressFile), []byte(body), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := ReadAddress(dir); err == nil {
-			t.Errorf("%q: read %s", body, got)
+		if got, err := ReadEndpoint(dir); err == nil {
+			t.Errorf("%q: read %s", body, got.Address)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestAddressOfLaterVersion(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, addressFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := ReadAddress(dir)
+		_, err := ReadEndpoint(dir)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
 		}

@@ -70,6 +70,20 @@ func merging(h ltxfile.Header, files ...[]byte) Source {
 	}
 }
 
+// txnOf returns the pages of an LTX file as one transaction.
+func txnOf(r *ltxfile.Reader) *walstream.Txn {
+	h := r.Header()
+	pages := func(yield func(walstream.Page, error) bool) {
+		for data := make([]byte, h.PageSize); ; {
+			no, err := r.Next(data)
+			if errors.Is(err, io.EOF) || !yield(walstream.Page{No: no, Data: data}, err) {
+				return
+			}
+		}
+	}
+	return &walstream.Txn{Header: walstream.Header{PageSize: h.PageSize, PageCount: h.Commit}, Pages: pages}
+}
+
 // The reference uses the encoder of the LTX library. The database grows and shrinks between the segments.
 func TestMergeHasTheBytesOfTheCollector(t *testing.T) {
 	rnd := newRand(t)
@@ -78,7 +92,7 @@ func TestMergeHasTheBytesOfTheCollector(t *testing.T) {
 		c := ltxfile.NewCollector(t.TempDir())
 		for i := range 4 {
 			files = append(files, segment(t, rnd, walstream.TXID(2+i), pages+rnd.Uint32N(pages), rnd.Float64()))
-			must(0, c.AddFile(reader(files[i])))
+			must(0, c.Add(txnOf(reader(files[i]))))
 		}
 		h := ltxfile.Header{Min: 2, Max: 5, Time: time.Now()}
 		want := must(c.Build(t.Context(), h, nil))

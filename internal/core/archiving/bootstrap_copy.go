@@ -21,7 +21,7 @@ func (r *bootstrapRestore) checkEpochsRecorded(owners []DestinationOwner) error 
 		m := b.point.Plan.Manifest()
 		for _, at := range owners {
 			// Some older versions record no epoch. A recovery skips more than the margin, and an election fewer.
-			if at.URL == b.point.Store.URL() && at.Owner.Epoch != 0 && uint64(m.Epoch) > at.Owner.Known()+resetMargin {
+			if at.URL == b.point.Store.URL() && at.Owner.Epoch != 0 && uint64(m.Epoch) > at.Owner.Known()+layout.ResetSkip {
 				return fmt.Errorf("archive %s mixes two histories, as if it was copied over an earlier rehearsal: its %s ends with "+
 					"epoch %d, but a restore of %s would read %s; copy the archive to an empty place, or delete each database's "+
 					"directories of later epochs; to recover that later history instead, pass --adopt-archive",

@@ -130,7 +130,7 @@ func TestRecoveryWithPartlyStalledDestination(t *testing.T) {
 					Open: func(_ context.Context, url string) (store.Store, error) { return namedStore{stores[url], url}, nil }})
 				testenv.Must(t, err)
 				testenv.Must(t, p.withResponsiveSources(t.Context(), func(ctx context.Context, sources []restore.Destination) error {
-					_, _, err := restore.Newest(ctx, sources, "app", restore.Target{}, restore.Patience)
+					_, _, err := restore.Search{Timeout: restore.Patience}.Newest(ctx, sources, "app", restore.Target{})
 					return err
 				}))
 				testenv.Must(t, p.Renew(t.Context(), 100))

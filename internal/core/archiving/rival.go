@@ -138,7 +138,7 @@ func (s *destination) admitLocked(ctx context.Context, o owner.Owner, now *state
 	if r.overtake == 0 {
 		return nil
 	}
-	return fmt.Errorf("move beyond epoch %d of archive %s: %w", r.overtake, s.url, a.Cluster.GoBeyond(ctx, r.overtake+resetMargin))
+	return fmt.Errorf("move beyond epoch %d of archive %s: %w", r.overtake, s.url, a.Cluster.GoBeyond(ctx, r.overtake+layout.ResetSkip))
 }
 
 // announce reports that the history in an archive starts anew, as a warning and as an event.

@@ -112,7 +112,7 @@ func TestPrimaryWritesOnlyToItsOwnArchive(t *testing.T) {
 		"a disk image first moves beyond the archive's epoch": func(t *testing.T, n *testNode) {
 			n.record(termRecord(9, ownAddress))
 			n.wantRefusal("move beyond epoch 9", n.lead().claim)
-			if n.beyond != 9+resetMargin {
+			if n.beyond != 9+layout.ResetSkip {
 				t.Errorf("moved beyond epoch %d", n.beyond)
 			}
 		},
@@ -180,7 +180,7 @@ func TestAdoptFlagTakesOnlyAnArchiveThatNoClusterNeeds(t *testing.T) {
 		"a stopped rival": func(t *testing.T, n *testNode) {
 			n.record(termRecord(9, rivalAddress))
 			testenv.Must(t, reclaim(n)())
-			if o := n.owner(); o.Epoch <= 9+resetMargin || o.Members[0].Address != ownAddress {
+			if o := n.owner(); o.Epoch <= 9+layout.ResetSkip || o.Members[0].Address != ownAddress {
 				t.Errorf("the record is %+v", o)
 			}
 		},

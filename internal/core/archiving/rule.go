@@ -22,11 +22,6 @@ import (
 // There are two exceptions, and both need an epoch that this cluster wrote to the destination: a cluster that was reset
 // to a disk image replaces its own abandoned history, and --adopt-archive takes a destination back.
 
-// resetMargin is how many epochs a reset cluster skips, because the abandoned history may have had terms that
-// never reached the archive. A restore by time relies on this being far less than a recovery skips.
-// It also recognizes a reset by this distance; see resetSkip in archive/layout.
-const resetMargin = 100
-
 // claimant is a cluster that wants to write to a destination, as one of its nodes sees it.
 type claimant struct {
 	*state.State
@@ -102,7 +97,7 @@ func (c claimant) judge(o owner.Owner, h *holdings) ruling {
 		return ruling{take: true}
 	}
 	// The recorded cluster may be idle instead of lost, unless this cluster's bootstrap has checked that and locked it out.
-	unchecked := o.Epoch > 0 && (o.Floor == 0 || c.Began()-o.Floor > resetMargin)
+	unchecked := o.Epoch > 0 && (o.Floor == 0 || c.Began()-o.Floor > layout.ResetSkip)
 	r := ruling{probe: unchecked, watch: unchecked}
 	for _, d := range h.databases {
 		if uint64(d.highest) > c.Primary.Epoch {
@@ -189,11 +184,11 @@ func (c claimant) continues(o owner.Owner, d heldDatabase) bool {
 		return true
 	}
 	// A destination may lag behind the one that the claimant was restored from. Positions of different recoveries and
-	// resets are not comparable, and their epochs are at least resetMargin apart.
+	// resets are not comparable, and their epochs are at least layout.ResetSkip apart.
 	includes := func(start walstream.Position) bool {
 		return restore.Head{Position: d.head}.Is(start) && (sameID || d.head.Checksum != 0) ||
 			sameID && uint64(start.Epoch) < c.Began() && d.head.TXID < start.TXID &&
-				d.head.Epoch <= start.Epoch && start.Epoch < d.head.Epoch+resetMargin
+				d.head.Epoch <= start.Epoch && start.Epoch < d.head.Epoch+layout.ResetSkip
 	}
 	return slices.ContainsFunc(c.History, func(t state.Term) bool { return includes(t.Start[d.name]) }) ||
 		slices.ContainsFunc(d.ancestors, includes)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/archive/owner"
@@ -73,7 +74,7 @@ func (k *testArchive) addSnapshot(name string, epoch walstream.Epoch, txid walst
 	dbtest.SQLite(k.t, path, sql)
 	pages, sums := dbtest.Content(k.t, path)
 	at := walstream.Position{Epoch: epoch, TXID: txid, Checksum: sums.Checksum()}
-	file, err := ltxfile.Snapshot(k.t.Context(), k.t.TempDir(), ltxfile.Header{
+	file, err := archivetest.Snapshot(k.t.Context(), k.t.TempDir(), ltxfile.Header{
 		PageSize: sums.PageSize(), Commit: sums.PageCount(), Min: 1, Max: txid, Time: time.UnixMilli(1e12),
 	}, func(no uint32, dst []byte) error {
 		_, err := pages.ReadAt(dst, int64(no-1)*int64(len(dst)))

@@ -84,8 +84,8 @@ func startWith(t *testing.T, cfg Config) *testNode {
 			t.Fatalf("%s ended: %v", cfg.Name, err)
 		default:
 		}
-		address, err := api.ReadAddress(cfg.DataDir)
-		r.url = "http://" + address
+		endpoint, err := api.ReadEndpoint(cfg.DataDir)
+		r.url = "http://" + endpoint.Address
 		return err == nil
 	})
 	return r

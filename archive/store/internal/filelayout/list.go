@@ -12,15 +12,6 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// List walks the objects of a directory tree with the semantics of [store.Store].List. The read function
-// must return all entries of a directory in any order, treat "." as the root, and treat a missing directory
-// as empty. List returns nil if yield stops the walk.
-func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), prefix, after string, delimited bool,
-	yield func(store.Object, error) bool) error {
-	readAll := func(dir, _ string) ([]fs.DirEntry, error) { return read(dir) }
-	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
-}
-
 // The Wanted function reports whether a sorted, recursive listing may need the named directory entry. The
 // second argument is the name at which the listing starts.
 //
@@ -34,7 +25,11 @@ func Wanted(name, from string) bool {
 	return !strings.HasSuffix(name, metaSuffix)
 }
 
-// ListFrom is like [List], but makes it cheap to poll a large directory for new files. To get a directory's
+// ListFrom walks the objects of a directory tree with the semantics of [store.Store].List. The read function
+// must return a directory's entries in any order, treat "." as the root, and treat a missing directory
+// as empty. ListFrom returns nil if yield stops the walk.
+//
+// It is cheap to poll a large directory for new files with ListFrom. To get a directory's
 // entries, it calls the read callback with the directory and a lower bound on the names, or "" for no bound.
 // The callback may omit the entries that [Wanted] rejects for that bound.
 func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,

@@ -11,11 +11,11 @@ import (
 )
 
 // A directory read can miss files that are created while it runs. Here, the first read returns file 3 but
-// misses file 2. List reads again and must pick up file 2. It must ignore the new file 4, because the second
+// misses file 2. ListFrom reads again and must pick up file 2. It must ignore the new file 4, because the second
 // read could likewise have missed a file just before it.
 func TestListWhileObjectsCome(t *testing.T) {
 	reads := [][]string{{"1", "3"}, {"1", "2", "3", "4"}}
-	read := func(string) ([]fs.DirEntry, error) {
+	read := func(_, _ string) ([]fs.DirEntry, error) {
 		folder := fstest.MapFS{}
 		for _, name := range reads[0] {
 			folder[name] = &fstest.MapFile{}
@@ -24,7 +24,7 @@ func TestListWhileObjectsCome(t *testing.T) {
 		return folder.ReadDir(".")
 	}
 	var got []string
-	err := filelayout.List(t.Context(), read, "a/", "", false, func(o store.Object, _ error) bool {
+	err := filelayout.ListFrom(t.Context(), read, "a/", "", false, func(o store.Object, _ error) bool {
 		got = append(got, o.Key)
 		return true
 	})

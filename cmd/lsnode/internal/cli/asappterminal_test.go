@@ -70,7 +70,7 @@ func (s *rootShell) install() {
 	s.write("lsnode.yml", "exec: serve\nexec-dir: "+s.dir+"\n")
 	s.write("user.conf", "[Service]\nUser=nobody\nGroup=daemon\n")
 	s.write(api.TokenFile, "token")
-	testenv.Must(s.t, errors.Join(api.WriteAddress(s.dir, node.Listener.Addr()), os.Chmod(s.dir, 0o777)))
+	testenv.Must(s.t, errors.Join(api.WriteEndpoint(s.dir, api.Endpoint{Address: node.Listener.Addr().String()}), os.Chmod(s.dir, 0o777)))
 }
 
 func (s *rootShell) write(name, text string) {

@@ -44,7 +44,7 @@ func TestCommandsBetweenRestorePoints(t *testing.T) {
 		"--http", "127.0.0.1:0", "--archive-interval", "20m", "--archive-compaction", "1h,2h")
 	await(t, "become ready", func(ctx context.Context) (err error) {
 		client := new(api.Client)
-		if client.Address, err = api.ReadAddress(data); err != nil {
+		if client.Address, err = readAddress(data); err != nil {
 			return err
 		}
 		return client.Ready(ctx)

@@ -32,7 +32,7 @@ func TestChangesToken(t *testing.T) {
 		"--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--http-sql-token-file", tokens)
 	client := &api.Client{Token: strings.TrimSpace(created.out)}
 	await(t, "start the change log", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(dataDir); err != nil {
+		if client.Address, err = readAddress(dataDir); err != nil {
 			return err
 		}
 		st, err := client.Status(ctx)

@@ -43,6 +43,12 @@ type fakeNode struct {
 	operations []string // guarded by mu
 }
 
+// readAddress returns the HTTP address that a node has recorded in its data directory.
+func readAddress(dataDir string) (string, error) {
+	e, err := api.ReadEndpoint(dataDir)
+	return e.Address, err
+}
+
 func (n *fakeNode) Ready() error { return n.readyErr }
 
 func (n *fakeNode) Status(context.Context) api.Status {
@@ -131,7 +137,7 @@ func startNodeTLS(t *testing.T, tlsConfig *tls.Config, token string, status api.
 	}
 	n := &fakeNode{address: ln.Addr().String(), dataDir: t.TempDir(), status: status, events: log}
 	writeFile(t, filepath.Join(n.dataDir, api.TokenFile), token+"\n")
-	if err := api.WriteAddress(n.dataDir, ln.Addr()); err != nil {
+	if err := api.WriteEndpoint(n.dataDir, api.Endpoint{Address: ln.Addr().String()}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -470,7 +476,7 @@ func TestNodeIsNotRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := api.WriteAddress(dir, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address))); err != nil {
+	if err := api.WriteEndpoint(dir, api.Endpoint{Address: net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address)).String()}); err != nil {
 		t.Fatal(err)
 	}
 	got := call(t, nil, nil, "status", "--data-dir", dir)

@@ -139,7 +139,7 @@ func TestReloadBySignal(t *testing.T) {
 	cmd, log := startProgram(t, "run", "--config", path)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(data); err != nil {
+		if client.Address, err = readAddress(data); err != nil {
 			return err
 		}
 		return client.Ready(ctx)

@@ -77,7 +77,7 @@ func TestPageOfChanges(t *testing.T) {
 	startProgram(t, shellWords(h.mapPaths("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(h.mapPaths("/var/lib/lsnode")); err != nil {
+		if client.Address, err = readAddress(h.mapPaths("/var/lib/lsnode")); err != nil {
 			return err
 		}
 		return client.Ready(ctx)

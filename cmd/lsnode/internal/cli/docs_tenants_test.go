@@ -33,7 +33,7 @@ func TestPageOfTenants(t *testing.T) {
 	archived := func(name string) {
 		t.Helper()
 		await(t, "archive "+name, func(ctx context.Context) (err error) {
-			if client.Address, err = api.ReadAddress(h.mapPaths("/var/lib/lsnode")); err == nil {
+			if client.Address, err = readAddress(h.mapPaths("/var/lib/lsnode")); err == nil {
 				_, err = client.SyncArchived(ctx, name, dbtest.Soon)
 			}
 			return err

@@ -156,7 +156,7 @@ func TestOneNode(t *testing.T) {
 	cmd, log := startProgram(t, "run", "--config", config)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(data); err != nil {
+		if client.Address, err = readAddress(data); err != nil {
 			return err
 		}
 		return client.Ready(ctx)
@@ -230,7 +230,7 @@ func TestNodeSurvivesClosedLog(t *testing.T) {
 	t.Cleanup(func() { _ = cmd.Process.Kill() })
 	client := new(api.Client)
 	ready := func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(data); err != nil {
+		if client.Address, err = readAddress(data); err != nil {
 			return err
 		}
 		return client.Ready(ctx)

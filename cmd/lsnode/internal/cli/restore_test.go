@@ -294,7 +294,7 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 	cmd, _ := startProgram(t, "run", "--data-dir", data, "--db", db, "--archive", url, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(data); err != nil {
+		if client.Address, err = readAddress(data); err != nil {
 			return err
 		}
 		return client.Ready(ctx)

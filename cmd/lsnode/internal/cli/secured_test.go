@@ -83,7 +83,7 @@ func TestTokensAndTLS(t *testing.T) {
 		}
 		return nil
 	})
-	address, err := api.ReadAddress(data)
+	address, err := readAddress(data)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func serveStatuses(t *testing.T, all ...api.Status) string {
 	}))
 	t.Cleanup(server.Close)
 	dir := t.TempDir()
-	if err := api.WriteAddress(dir, server.Listener.Addr()); err != nil {
+	if err := api.WriteEndpoint(dir, api.Endpoint{Address: server.Listener.Addr().String()}); err != nil {
 		t.Fatal(err)
 	}
 	return dir
