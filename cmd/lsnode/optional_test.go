@@ -19,9 +19,8 @@ import (
 // A wrapper hides such methods without a compile error. So new code uses a function field in a configuration, or
 // store.FindCapability for a store.
 var optionalInterfaces = map[string][]string{
-	"internal/optional/proxy": {"ChangeTracker", "CloseWrite", "NetConn"},
-
-	// Like the last two above, these inspect connections, errors and panics of the standard library.
+	// These inspect connections, errors and panics of the standard library.
+	"internal/optional/proxy": {"CloseWrite", "NetConn"},
 	"cluster/mux":             {"simulatedConn"},
 	"internal/sys/rawio":      {"socket"},
 	"internal/core/archiving": {"Unwrap"},

@@ -30,10 +30,7 @@ type router struct {
 	slow sync.Map
 }
 
-var (
-	_ proxy.Cluster       = (*router)(nil)
-	_ proxy.ChangeTracker = (*router)(nil)
-)
+var _ proxy.Cluster = (*router)(nil)
 
 // NewTracker returns the tracker for the replicas that the proxied applications use. The node's databases must report
 // to it.
@@ -187,7 +184,7 @@ func (r *router) bookmark(cluster func() ledger.Mark) proxy.Marks {
 	return marks
 }
 
-// SoleDatabase implements [proxy.ChangeTracker].
+// SoleDatabase implements [proxy.Cluster].
 func (r *router) SoleDatabase() string {
 	if names := r.names(); len(names) == 1 {
 		return names[0]

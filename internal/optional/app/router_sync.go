@@ -157,7 +157,7 @@ func (r *router) awaitsPosition(name string) bool {
 	return r.Databases.ModifiedSince(name, since)
 }
 
-// Sync implements [proxy.Cluster].
+// Sync blocks until everything committed to the database before the call is durable on a quorum.
 func (r *router) Sync(ctx context.Context, name string) error {
 	_, err := r.Proxies.Sync(ctx, name)
 	return err
@@ -181,7 +181,7 @@ type syncWindow struct {
 	loggedEarlier bool
 }
 
-// TrackChanges implements [proxy.ChangeTracker].
+// TrackChanges implements [proxy.Cluster].
 func (r *router) TrackChanges() (sync func(context.Context) error) {
 	w := r.openWindow()
 	w.coversEarlier, w.began = true, time.Now()

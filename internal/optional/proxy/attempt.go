@@ -39,8 +39,7 @@ const (
 )
 
 // The primary's proxy adds the latest commit positions to a response, so that the client can later read its own
-// writes. markTimeout limits the wait for those positions, including the wait for a quorum after a
-// write, unless a [ChangeTracker] performs that wait.
+// writes. markTimeout limits the wait for those positions.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.

@@ -58,13 +58,6 @@ type Cluster interface {
 	// This node must be primary in the given epoch until then. Otherwise, the error wraps ErrDeposed.
 	Committed(ctx context.Context, epoch uint64) (Marks, error)
 
-	// Sync blocks until everything committed to the database before the call is durable on a quorum.
-	Sync(ctx context.Context, database string) error
-}
-
-// ChangeTracker is implemented by a [Cluster] whose positions need not name each database, so that the cost of a
-// request does not grow with their number. It finds the databases that a request has changed by itself.
-type ChangeTracker interface {
 	// TrackChanges is called on the primary before the application receives a request. The returned function blocks
 	// until every database that was changed or created since then is durable on a quorum, or until its own
 	// timeout. It may be called repeatedly, but not concurrently. Its error wraps ErrDeposed if this node is no longer

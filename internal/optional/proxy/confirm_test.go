@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// trackingNode confirms a request's commits as a [ChangeTracker], like a node with many databases.
+// trackingNode responds to every sync of a request's commits with err.
 type trackingNode struct {
 	*fakeNode
 	err error
@@ -17,15 +17,6 @@ func (n trackingNode) TrackChanges() func(context.Context) error {
 	return func(context.Context) error { return n.err }
 }
 
-func (trackingNode) SoleDatabase() string { return "app" }
-
-// uncapturedNode cannot determine the position of a commit.
-type uncapturedNode struct{ *fakeNode }
-
-func (uncapturedNode) Committed(context.Context, uint64) (Marks, error) {
-	return Marks{}, errors.New("the disk is full")
-}
-
 func TestSyncedWriteSucceedsOnlyWithConfirmation(t *testing.T) {
 	for name, c := range map[string]struct {
 		primary func(*fakeNode) Cluster
@@ -33,7 +24,6 @@ func TestSyncedWriteSucceedsOnlyWithConfirmation(t *testing.T) {
 	}{
 		"the tracker confirms": {func(n *fakeNode) Cluster { return trackingNode{n, nil} }, http.StatusOK},
 		"the tracker fails":    {func(n *fakeNode) Cluster { return trackingNode{n, errors.New("no majority")} }, http.StatusBadGateway},
-		"unknown position":     {func(n *fakeNode) Cluster { return uncapturedNode{n} }, http.StatusBadGateway},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFakeCluster(t, Rules{Sync: true}, counter)

@@ -75,11 +75,7 @@ type delivery struct {
 	// It is 0 if the node was not accepting writes. The proxy uses it to detect a change of primary during the
 	// request.
 	writable uint64
-	// The before field holds each database's position from just before the request. After a write, the proxy
-	// waits for a quorum only on databases that have advanced. The field is empty if Rules.NoSync disables
-	// that wait.
-	before Marks
-	// syncChanges replaces that comparison if the cluster is a [ChangeTracker].
+	// syncChanges, unless it is nil, waits until the commits of a write request are durable on a quorum.
 	syncChanges func(context.Context) error
 	// syncPage, unless it is nil, waits for the commits that the primary has made during the current attempt at a read.
 	syncPage func(context.Context) error
@@ -256,7 +252,7 @@ func (t *delivery) tryLocal(sendBy time.Time, r *http.Request, view View) error 
 	case t.awaitsHook && t.p.cfg.Supervisor.HookPending(view.Writable):
 		return errHookPending
 	default:
-		t.writable, t.before = view.Writable, t.p.syncBaseline()
+		t.writable = view.Writable
 		err = t.attempt(sendBy, r, "")
 	}
 	t.appDown = err != nil

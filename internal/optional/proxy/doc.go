@@ -82,6 +82,6 @@
 //
 // # Many databases
 //
-// To use the proxy with many databases, implement [ChangeTracker]. lsnode builds it on capture.Activity and
-// filewatch.Watcher.Drain.
+// The cost of a request does not grow with the number of databases, because [Cluster.TrackChanges] finds those that
+// the request has changed. lsnode builds it on capture.Activity and filewatch.Watcher.Drain.
 package proxy

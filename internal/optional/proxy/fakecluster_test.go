@@ -35,7 +35,7 @@ type fakeCluster struct {
 	failing error
 	standby string          // the result of Standby
 	samples []string        // the protocols and hosts that Sample has received
-	syncErr error           // the result of Sync
+	syncErr error           // the result of a sync
 	log     strings.Builder // what the proxies have logged
 }
 
@@ -268,12 +268,23 @@ func (n *fakeNode) Committed(_ context.Context, epoch uint64) (Marks, error) {
 	return Marks{At: map[string]walstream.Position{"app": n.position()}}, n.w.failing
 }
 
-func (n *fakeNode) Sync(context.Context, string) error {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	n.syncs++
-	return n.w.syncErr
+func (n *fakeNode) TrackChanges() func(context.Context) error {
+	before := n.Seen().At["app"]
+	return func(context.Context) error {
+		n.w.mu.Lock()
+		defer n.w.mu.Unlock()
+		if n.w.failing != nil || n.position().Compare(before) <= 0 {
+			return n.w.failing
+		}
+		n.syncs++
+		if n.w.syncErr == nil {
+			before = n.position()
+		}
+		return n.w.syncErr
+	}
 }
+
+func (*fakeNode) SoleDatabase() string { return "app" }
 
 // client simulates a browser, with one cookie jar for all nodes.
 type client struct {

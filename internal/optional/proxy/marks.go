@@ -30,7 +30,7 @@ const maxMarks = 3500
 const unknownText = "*"
 
 // Marks holds, for each database, the newest position that a client has seen. The zero value means that the
-// client has seen nothing. A [ChangeTracker] may use a reserved name for one position that covers all databases.
+// client has seen nothing. A [Cluster] may use a reserved name for one position that covers all databases.
 type Marks struct {
 	At map[string]walstream.Position // keyed by database name
 	// Unknown is set if the proxy cannot tell exactly which commits the client has seen. The client's reads

@@ -93,7 +93,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if t.asStandby {
 		t.marks, err = ParseMarks(r.Header.Get(headerStandby), "")
 	} else if t.class == read { // a new primary serves reads before its databases are writable
-		t.marks, err = requestMarks(r, p.soleDatabase)
+		t.marks, err = requestMarks(r, p.cfg.Cluster.SoleDatabase)
 	}
 	if err != nil {
 		failPeer(w, failedRefused, err)

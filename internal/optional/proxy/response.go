@@ -51,7 +51,6 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		case http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete:
 			t.p.cfg.Supervisor.WriteResult(t.p.cfg.Number, t.writable, resp.StatusCode)
 		}
-		t.before = marks // a second sync, at the end of the body, waits only for later commits
 		_, name := t.p.cfg.Cluster.Self()
 		resp.Header.Set(headerNode, name)
 	default:
@@ -133,22 +132,16 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 			"error", err)
 		marks = Marks{Unknown: true}
 	}
-	if t.class.mayWrite() && !t.p.cfg.Rules.NoSync && t.syncChanges == nil {
-		return marks, t.sync(ctx, marks)
-	}
 	return marks, nil
 }
 
-// trackChanges returns the function that confirms the request's commits, or nil unless the cluster is a [ChangeTracker].
+// trackChanges returns the function that confirms the request's commits.
 // A page view does not wait for earlier commits, because the site would then be unreadable whenever syncs fail.
 func (t *delivery) trackChanges() func(context.Context) error {
 	if track := t.p.cfg.Supervisor.TrackRead; track != nil && t.class == primaryRead {
 		return track()
 	}
-	if tracker, ok := t.p.cfg.Cluster.(ChangeTracker); ok {
-		return tracker.TrackChanges()
-	}
-	return nil
+	return t.p.cfg.Cluster.TrackChanges()
 }
 
 // trackPage returns the function that confirms the commits of a read that goes to the given node, or nil if it needs
@@ -159,32 +152,6 @@ func (t *delivery) trackPage(node string) func(context.Context) error {
 		return nil
 	}
 	return track()
-}
-
-// syncBaseline returns the database positions before a request, so that the proxy can later wait for a quorum
-// on just the databases that changed. The result is empty if Rules.NoSync disables that wait.
-func (p *Proxy) syncBaseline() Marks {
-	if p.cfg.Rules.NoSync {
-		return Marks{}
-	}
-	return p.cfg.Cluster.Seen()
-}
-
-// sync waits until the commits of a write request are on disk on a quorum. The marks parameter holds each
-// database's position after the request. If marks.Unknown is set, sync fails.
-func (t *delivery) sync(ctx context.Context, marks Marks) error {
-	if marks.Unknown {
-		return fmt.Errorf("%w: they cannot currently be replicated", errUnconfirmed)
-	}
-	for name, pos := range marks.At {
-		if pos.Compare(t.before.At[name]) <= 0 {
-			continue
-		}
-		if err := t.p.cfg.Cluster.Sync(ctx, name); err != nil {
-			return fmt.Errorf("%w: %w", errUnconfirmed, err)
-		}
-	}
-	return nil
 }
 
 // Kinds of failure that the primary reports to the forwarding proxy in the Lsnode-Failed header.
