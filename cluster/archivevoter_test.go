@@ -30,8 +30,8 @@ type memArchive struct {
 func (a *memArchive) Open(context.Context) (archivevoter.Store, error) {
 	return &partitionedStore{a.store, &a.unreachable}, nil
 }
-func (a *memArchive) Ready() error  { return nil }
-func (a *memArchive) Place() string { return a.place }
+func (a *memArchive) Ready() error        { return nil }
+func (a *memArchive) Destination() string { return a.place }
 
 func (a *memArchive) Held(old archivevoter.Held) archivevoter.Held {
 	held := archivevoter.Held{}

@@ -28,7 +28,7 @@ func (w *testCluster) openFounder(name string, expect int) (c *cluster.Cluster, 
 	w.t.Cleanup(func() { c.Close() })
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if _, err := c.Found(ctx, []string{address}, expect); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := c.ElectBootstrapper(ctx, []string{address}, expect); !errors.Is(err, context.DeadlineExceeded) {
 		w.t.Fatalf("%s has not waited for the other founders: %v", name, err)
 	}
 	return c, address
@@ -55,7 +55,7 @@ func TestTooManyFoundersElectNone(t *testing.T) {
 		}
 		for _, c := range all {
 			ctx, cancel := context.WithTimeout(timeoutCtx(t), time.Second)
-			wins, err := c.Found(ctx, peers, 3)
+			wins, err := c.ElectBootstrapper(ctx, peers, 3)
 			cancel()
 			if wins || err == nil || !strings.Contains(err.Error(), "found 4 nodes") {
 				t.Errorf("%s bootstraps: %t, %v", c.Name(), wins, err)

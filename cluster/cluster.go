@@ -25,7 +25,7 @@ import (
 )
 
 // Cluster is this node's membership in a cluster. Call [Open] first. A new node must then call either Bootstrap
-// or Join, and can use [Cluster.Found] to choose between them. Then call Run, and finally Close. Call each of
+// or Join, and can use [Cluster.ElectBootstrapper] to choose between them. Then call Run, and finally Close. Call each of
 // these methods once. The other methods are safe for concurrent use.
 type Cluster struct {
 	config Config
@@ -52,7 +52,7 @@ type Cluster struct {
 	// Open sets these fields after reading the data directory. They do not change afterwards.
 	*member.Member                // connections, Raft and the replicated state
 	Keys           *rotation.Keys // the cluster's shared secret tokens and their rotation
-	founding       *bootstrapvote.Vote
+	bootstrapVote  *bootstrapvote.Vote
 	joining        *joining.Joining
 	voter          *leasing.Voter
 	archive        *reconfig.ArchiveVoter
@@ -115,7 +115,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 		DataDir: config.DataDir, Token: config.Token, Rekeyed: config.Rekeyed, CloseIdle: config.CloseIdle,
 		Restartable: config.Restartable, PreferToken: config.Ephemeral, Logger: config.Logger,
 	})
-	c.founding = bootstrapvote.New(c.Member, bootstrapvote.Config{DataDir: config.DataDir, Resolver: config.Resolver,
+	c.bootstrapVote = bootstrapvote.New(c.Member, bootstrapvote.Config{DataDir: config.DataDir, Resolver: config.Resolver,
 		Timing: config.Timing, Logger: config.Logger})
 	if err := c.resolveWitness(); err != nil {
 		return nil, fmt.Errorf("open cluster: %w", err)

@@ -206,7 +206,7 @@ func (m *memData) handleAppend(ctx context.Context, from string, body []byte) (a
 	}
 	err := m.accept(r)
 	if errors.Is(err, errGap) {
-		if err = m.fetch(ctx, from, r.DB, uint64(r.Post.Epoch), m.c.State().Line()); err == nil {
+		if err = m.fetch(ctx, from, r.DB, uint64(r.Post.Epoch), m.c.State().Timeline()); err == nil {
 			err = m.accept(r)
 		}
 	}
@@ -471,11 +471,11 @@ func (m *memData) push(ctx context.Context, target string) error {
 }
 
 // This fake Follow method replicates nothing, because the fake primary pushes its commits by RPC. It checks the
-// history of primaries in term.Line. The newest epoch in that history must never decrease from call to call,
+// history of primaries in term.Timeline. The newest epoch in that history must never decrease from call to call,
 // even across restarts.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
-	newest := term.Line.Newest()
+	newest := term.Timeline.Newest()
 	if newest != 0 && newest < m.disk.newest || term.Primary != "" && term.Epoch != newest {
 		m.referee.t.Errorf("%s follows in epoch %d by a history up to %d, and has seen %d", m.c.Name(), term.Epoch, newest, m.disk.newest)
 	}

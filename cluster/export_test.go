@@ -18,7 +18,7 @@ func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 }
 
 // Followed reports whether this node counts as present in the current primary's term.
-func (c *Cluster) Followed() bool { return c.presence.Present(c.State().Line(), 0) }
+func (c *Cluster) Followed() bool { return c.presence.Present(c.State().Timeline(), 0) }
 
 // SetExpiry shortens the silence after which the primary removes an ephemeral replica.
 func SetExpiry(c *Config, expiry time.Duration) { c.expiry = expiry }

@@ -49,7 +49,7 @@ type founders struct {
 	log    logtest.Log // shared by all nodes
 }
 
-// startNode opens a node on a new host, and bootstraps or joins as Cluster.Found decides. The begun
+// startNode opens a node on a new host, and bootstraps or joins as Cluster.ElectBootstrapper decides. The begun
 // result is true if the node was chosen to bootstrap.
 func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
 	host := newHost()
@@ -65,7 +65,7 @@ func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Clust
 	f.zone.records = append(f.zone.records, &net.SRV{Target: host + ".", Port: 7400})
 	f.zone.mu.Unlock()
 	peers := []string{"srv:lsnode"}
-	if begun, err = c.Found(ctx, peers, f.expect); err != nil {
+	if begun, err = c.ElectBootstrapper(ctx, peers, f.expect); err != nil {
 		return c, false, err
 	}
 	if begun {

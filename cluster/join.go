@@ -10,17 +10,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// The Found method decides which of several identically configured nodes bootstraps a new cluster. It returns
+// The ElectBootstrapper method decides which of several identically configured nodes bootstraps a new cluster. It returns
 // true if this node should call [Cluster.Bootstrap], and false if it should call [Cluster.Join]. It retries
 // until the decision is made or ctx is done.
 //
 // The nodes discover each other through the peer addresses. They must all have the same token and expect the
 // same number of nodes.
-func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
+func (c *Cluster) ElectBootstrapper(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
 		return false, fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
 	}
-	if err := c.founding.Begin(expect); err != nil {
+	if err := c.bootstrapVote.Begin(expect); err != nil {
 		return false, fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	if err := c.start(ctx, false); err != nil {
@@ -29,7 +29,7 @@ func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin 
 	if c.Raft.HasState() && c.SoleVoter() {
 		return true, nil // this node started bootstrapping before a crash
 	}
-	return c.founding.Run(ctx, peers)
+	return c.bootstrapVote.Run(ctx, peers)
 }
 
 // ValidatePeer checks the syntax of a peer's address or name, without resolving it.

@@ -111,7 +111,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	t.voters.FinishRemovals(ctx)
 	t.c.setTerm(t)
 	t.archive.Begin()
-	err := t.data.RunPrimary(dataCtx, PrimaryTerm{Epoch: t.epoch, Line: t.c.State().Line(), Start: start,
+	err := t.data.RunPrimary(dataCtx, PrimaryTerm{Epoch: t.epoch, Timeline: t.c.State().Timeline(), Start: start,
 		Lease: t.keeper.Lease(), Voters: t.voters.Counting, Silent: t.keeper.Silent, Stopped: t.stopped, Chosen: t.chosen,
 		Abandon: t.abandon, Successor: t.willingVoter})
 	t.c.setTerm(nil)

@@ -146,7 +146,7 @@ func TestMemberCannotStartAnotherCluster(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		_, n := startOne(t)
 		ctx, peers := timeoutCtx(t), []string{n.c.Address()}
-		_, foundErr := n.c.Found(ctx, peers, 1)
+		_, foundErr := n.c.ElectBootstrapper(ctx, peers, 1)
 		for name, err := range map[string]error{"Found": foundErr, "Bootstrap": n.c.Bootstrap(ctx, cluster.Origin{}), "Join": n.c.Join(ctx, peers)} {
 			if !errors.Is(err, cluster.ErrNotFresh) {
 				t.Errorf("%s: %v", name, err)

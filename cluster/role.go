@@ -157,7 +157,7 @@ func (c *Cluster) followerTerm() FollowerTerm {
 	if !ok {
 		return FollowerTerm{}
 	}
-	t := FollowerTerm{Epoch: s.Primary.Epoch, Primary: s.Primary.Node, Line: s.Line()}
+	t := FollowerTerm{Epoch: s.Primary.Epoch, Primary: s.Primary.Node, Timeline: s.Timeline()}
 	if t.Primary == c.Self() {
 		t.Primary = "" // the replicated state still names this node as primary, and a node cannot follow itself
 	}
@@ -304,7 +304,7 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *leasing.Keeper,
 	if err := k.AwaitValid(waitCtx); err != nil {
 		return nil, err
 	}
-	line := c.State().Line()
+	line := c.State().Timeline()
 	for _, term := range line.Terms {
 		if term.Epoch == d.epoch {
 			return term.Start, nil

@@ -47,12 +47,12 @@ func TestNoTermByOldHistory(t *testing.T) {
 	apply(term(2, "a")...)
 	none("at epoch 2 of 3")
 	apply(state.Command{Candidacy: &state.Candidacy{Node: "a"}})
-	want := FollowerTerm{Epoch: 2, Primary: "a", Line: c.State().Line()}
-	if got := c.followerTerm(); !reflect.DeepEqual(got, want) || got.Line.Newest() != 2 {
+	want := FollowerTerm{Epoch: 2, Primary: "a", Timeline: c.State().Timeline()}
+	if got := c.followerTerm(); !reflect.DeepEqual(got, want) || got.Timeline.Newest() != 2 {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	apply(term(4, id.Node())...)
-	want = FollowerTerm{Epoch: 4, Line: c.State().Line()}
+	want = FollowerTerm{Epoch: 4, Timeline: c.State().Timeline()}
 	if got := c.followerTerm(); !reflect.DeepEqual(got, want) {
 		t.Errorf("after its own term: got %+v, want %+v", got, want)
 	}

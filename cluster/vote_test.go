@@ -33,7 +33,7 @@ func TestVoteAndLeaseExcludeEachOther(t *testing.T) {
 		vote := func(epoch uint64, within time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			defer cancel()
-			_, err := c.answerPosition(ctx, positionRequest{Epoch: epoch, Line: state.Timeline{Terms: []state.Term{{Epoch: 1}}}}, false)
+			_, err := c.answerPosition(ctx, positionRequest{Epoch: epoch, Timeline: state.Timeline{Terms: []state.Term{{Epoch: 1}}}}, false)
 			return err
 		}
 		c.setData(emptyData{})

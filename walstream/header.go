@@ -95,7 +95,7 @@ func AppendHeader(b []byte, h *Header) []byte {
 	b = be.AppendUint64(b, uint64(h.Time.UnixMilli()))
 	b = AppendPosition(b, h.Pre)
 	b = AppendPosition(b, h.Post)
-	p := &h.Place
+	p := &h.WAL
 	b = append(b, p.BootID[:]...)
 	device := p.Device &^ flagUncounted
 	if h.Uncounted {
@@ -140,7 +140,7 @@ func parseHeader(b []byte, h *Header) error {
 	h.Pre = DecodePosition(b[17:])
 	h.Post = DecodePosition(b[41:])
 	b = b[65:]
-	p := &h.Place
+	p := &h.WAL
 	copy(p.BootID[:], b)
 	device := be.Uint64(b[16:])
 	p.Device, h.Uncounted = device&^flagUncounted, device&flagUncounted != 0

@@ -24,7 +24,7 @@ func header(n uint32) Header {
 		Time:      time.UnixMilli(1_700_000_000_123).UTC(),
 		Pre:       Position{1, 7, ChecksumFlag | 7},
 		Post:      Position{1, 9, ChecksumFlag | 9},
-		Place: WALPosition{
+		WAL: WALPosition{
 			BootID: [16]byte{1, 2, 3}, Device: 4, Inode: 5,
 			Salt: [2]uint32{6, 7}, Frame: 8, FrameCk: [2]uint32{9, 10},
 		},

@@ -43,10 +43,10 @@ type Header struct {
 	// Time is when the primary read the transaction's newest commit from the WAL, to the millisecond. A record
 	// that lsnode generates itself, such as one that starts an epoch, may hold the time of its own creation
 	// instead.
-	Time  time.Time
-	Pre   Position // position before the transaction; zero for KindBase
-	Post  Position // position after the transaction, which may combine several commits
-	Place WALPosition
+	Time time.Time
+	Pre  Position // position before the transaction; zero for KindBase
+	Post Position // position after the transaction, which may combine several commits
+	WAL  WALPosition
 	// Uncounted is set if lsnode does not know how many SQLite commits this transaction combines. That happens
 	// when it finds changes by comparing pages, for example after downtime.
 	Uncounted bool

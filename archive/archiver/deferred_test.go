@@ -179,7 +179,7 @@ func (w *world) writePage(no uint32, place walstream.WALPosition) {
 	w.count = max(w.count, no)
 	w.set(no)
 	h := walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: w.pageSize, PageCount: w.count, Time: now(),
-		Place: place, Pre: w.pos, Post: walstream.Position{Epoch: w.epoch, TXID: w.pos.TXID + 1, Checksum: w.sum()}}
+		WAL: place, Pre: w.pos, Post: walstream.Position{Epoch: w.epoch, TXID: w.pos.TXID + 1, Checksum: w.sum()}}
 	w.pos = h.Post
 	w.append(&walstream.Txn{Header: h,
 		Pages: func(yield func(walstream.Page, error) bool) { yield(walstream.Page{No: no, Data: w.pages[no]}, nil) }})

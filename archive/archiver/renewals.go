@@ -30,7 +30,7 @@ func (a *Archiver) inheritsOnlyRenewals(name string, own walstream.Header) bool 
 
 // isEpochOrRenewal reports whether a transaction starts an epoch, or changes only page 1 and does not come from a WAL.
 func isEpochOrRenewal(txn *walstream.Txn) bool {
-	if txn.Kind != walstream.KindPages || txn.Place != (walstream.WALPosition{}) {
+	if txn.Kind != walstream.KindPages || txn.WAL != (walstream.WALPosition{}) {
 		return txn.Kind == walstream.KindEpoch
 	}
 	for page, err := range txn.Pages {

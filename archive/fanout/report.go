@@ -23,10 +23,10 @@ type progressRecord struct {
 	// The embedded Report holds a database's upload progress for the first archive destination. Earlier lsnode
 	// versions read only this report. They ignore the Others field, which covers the remaining destinations.
 	archiver.Report
-	// The Place field identifies the archive destination that the embedded Report describes. Earlier lsnode
+	// The Destination field identifies the archive destination that the embedded Report describes. Earlier lsnode
 	// versions support only one destination and leave the field empty.
-	Place  string                     `json:"place,omitempty"`
-	Others map[string]archiver.Report `json:"others,omitempty"`
+	Destination string                     `json:"place,omitempty"`
+	Others      map[string]archiver.Report `json:"others,omitempty"`
 }
 
 // parse decodes a database's archive progress, as written by [Reports.Publish] or by an earlier lsnode version.
@@ -51,7 +51,7 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 	switch {
 	case known:
 		return other
-	case t.Place == id, t.Place == "" && id == ids[0]:
+	case t.Destination == id, t.Destination == "" && id == ids[0]:
 		return t.Report
 	// This node has a single archive destination, and t records upload progress for a single destination.
 	// Assume that both are the same destination even if the IDs differ, because IDs come from URLs that can
@@ -108,7 +108,7 @@ func (r *Reports) Publish(ctx context.Context, db string, index int, report arch
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	next := progressRecord{Place: r.ids[0]}
+	next := progressRecord{Destination: r.ids[0]}
 	for i, id := range r.ids {
 		current := prev.reportFor(r.ids, id)
 		if i == index {

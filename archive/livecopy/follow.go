@@ -28,8 +28,8 @@ type Destination struct {
 
 // Config configures a [Follower].
 type Config struct {
-	Path   string        // path of the replica; required
-	Places []Destination // at least one is required
+	Path         string        // path of the replica; required
+	Destinations []Destination // at least one is required
 	// Interval is the delay after a poll that found new data. The default is one second. While polls find
 	// nothing, the delay grows exponentially, up to Interval * [MaxPauses].
 	Interval time.Duration
@@ -61,9 +61,9 @@ type Status struct {
 	//
 	// Successful polls normally advance the time, even for an idle database. An unreachable archive store may
 	// hold newer commits, so during such an outage the time advances no further than the replica's last commit.
-	Current time.Time
-	Anew    int // number of times that a download of the entire database was started for an existing replica
-	Places  []DestinationStatus
+	Current      time.Time
+	Anew         int // number of times that a download of the entire database was started for an existing replica
+	Destinations []DestinationStatus
 }
 
 // DestinationStatus reports whether a destination is readable.
@@ -101,8 +101,8 @@ func New(cfg Config) *Follower {
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	f := &Follower{cfg: cfg, timeout: pollTimeout, grace: restore.ShortPatience, status: Status{Path: cfg.Path}}
-	for _, p := range cfg.Places {
-		f.status.Places = append(f.status.Places, DestinationStatus{URL: p.URL})
+	for _, p := range cfg.Destinations {
+		f.status.Destinations = append(f.status.Destinations, DestinationStatus{URL: p.URL})
 	}
 	return f
 }
@@ -112,7 +112,7 @@ func (f *Follower) Status() Status {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.status
-	s.Places = slices.Clone(s.Places)
+	s.Destinations = slices.Clone(s.Destinations)
 	return s
 }
 
@@ -145,7 +145,7 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	f.update(func(s *Status) { s.Path, s.Position = l.path, l.position() })
 	ctx, cancel := context.WithCancel(ctx) // ends the polls that are still running
 	defer cancel()
-	p := newPoller(f.cfg.Places, f.timeout)
+	p := newPoller(f.cfg.Destinations, f.timeout)
 	for delay := time.Duration(0); ctx.Err() == nil; p.sleep(ctx, delay) {
 		p.start(ctx, l.head())
 		p.await(ctx)
@@ -205,7 +205,7 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := newPoller(f.cfg.Places, f.timeout)
+	p := newPoller(f.cfg.Destinations, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
 	// The update below tries the archive destinations in order, and does not return to one that has failed. Use
@@ -294,7 +294,7 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 	f.update(func(status *Status) {
 		status.Position = l.position()
 		for i, d := range p.all {
-			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
+			status.Destinations[i].Err, status.Destinations[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
 		// Publish the time up to which the replica is known to be up to date. If a store did not respond, the
 		// new value is just the time of the replica's last commit, which may be long ago. In that case, do not

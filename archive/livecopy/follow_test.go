@@ -168,7 +168,7 @@ func TestFollowFaults(t *testing.T) {
 		t.Helper()
 		for late := time.After(30 * time.Second); ; {
 			changed, s := f.Changed(), f.Status()
-			if err := s.Places[0].Err; err != nil && strings.Contains(err.Error(), want) {
+			if err := s.Destinations[0].Err; err != nil && strings.Contains(err.Error(), want) {
 				return
 			}
 			select {
@@ -236,7 +236,7 @@ func TestPromote(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)
 	path := filepath.Join(t.TempDir(), "copy.db")
-	promote := func() error { return New(Config{Path: path, Places: w.places()}).Promote(t.Context()) }
+	promote := func() error { return New(Config{Path: path, Destinations: w.places()}).Promote(t.Context()) }
 	f := follow(t, path, w.places()...)
 	f.waitForNewest(w)
 	if err := promote(); !errors.Is(err, ErrFollowed) {
@@ -271,7 +271,7 @@ func TestPromote(t *testing.T) {
 func TestFollowRefuses(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	dir := t.TempDir()
-	run := func(path string) error { return New(Config{Path: path, Places: w.places()}).Run(t.Context()) }
+	run := func(path string) error { return New(Config{Path: path, Destinations: w.places()}).Run(t.Context()) }
 	foreign := filepath.Join(dir, "foreign.db")
 	testenv.Must(t, os.WriteFile(foreign, w.timeline[0].file, 0o600))
 	if err := run(foreign); !errors.Is(err, ErrInTheWay) {
@@ -300,7 +300,7 @@ func TestFollowRefuses(t *testing.T) {
 	empty := filepath.Join(dir, "empty.db")
 	denied := store.NewMemory(nil)
 	denied.Inject(store.Fault{Err: store.ErrDenied})
-	err := New(Config{Path: empty, Places: []Destination{placeOf(denied)}}).Run(t.Context())
+	err := New(Config{Path: empty, Destinations: []Destination{placeOf(denied)}}).Run(t.Context())
 	if !errors.Is(err, store.ErrDenied) {
 		t.Errorf("an archive that denies access: %v", err)
 	}
@@ -313,7 +313,7 @@ func TestFollowRefuses(t *testing.T) {
 func TestFollowReplaced(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
-	f := New(Config{Path: path, Places: w.places(), Interval: time.Millisecond})
+	f := New(Config{Path: path, Destinations: w.places(), Interval: time.Millisecond})
 	done := make(chan error, 1)
 	go func() { done <- f.Run(t.Context()) }()
 	for f.Status().Position.IsZero() {

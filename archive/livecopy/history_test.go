@@ -42,7 +42,7 @@ func (f *following) waitFor(what string, holds func(Status) bool) Status {
 // i.
 func (f *following) waitForError(i int, want error) Status {
 	f.t.Helper()
-	return f.waitFor(want.Error(), func(s Status) bool { return errors.Is(s.Places[i].Err, want) })
+	return f.waitFor(want.Error(), func(s Status) bool { return errors.Is(s.Destinations[i].Err, want) })
 }
 
 // waitForCurrent waits until the follower confirms that its replica has every commit that was archived before
@@ -95,7 +95,7 @@ func replicaOf(t *testing.T, w *world, places ...Destination) string {
 // promote promotes the replica at path and returns the log output.
 func promote(t *testing.T, path string, places ...Destination) (string, error) {
 	var log bytes.Buffer
-	f := New(Config{Path: path, Places: places, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	f := New(Config{Path: path, Destinations: places, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	f.timeout, f.grace = testTimeout, testTimeout
 	err := f.Promote(t.Context())
 	return log.String(), err
@@ -229,14 +229,14 @@ func TestFollowSilentDestination(t *testing.T) {
 	live.Inject(store.Fault{Kind: store.KindList, Delay: 3 * testTimeout})
 	silenced := time.Now()
 	f.waitForError(1, restore.ErrNoResponse)
-	if s := f.afterRounds(); s.Places[1].Err != nil && s.Current.After(silenced) {
+	if s := f.afterRounds(); s.Destinations[1].Err != nil && s.Current.After(silenced) {
 		t.Errorf("the stale destination confirmed the replica: %+v", s)
 	}
 	live.Inject()
 	w.step()
 	f.waitForNewest(w)
-	if s := f.waitForCurrent(); s.Places[0].Err != nil {
-		t.Errorf("a destination that only trails the other: %v", s.Places[0].Err)
+	if s := f.waitForCurrent(); s.Destinations[0].Err != nil {
+		t.Errorf("a destination that only trails the other: %v", s.Destinations[0].Err)
 	}
 
 	stale.Inject(hang)

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 		st, err := dir.New(os.Getenv("FOLLOW_TEST_ARCHIVE"), nil)
 		if err == nil {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-			err = New(Config{Path: path, Places: []Destination{placeOf(st)}, Interval: time.Millisecond, Logger: log}).Run(context.Background())
+			err = New(Config{Path: path, Destinations: []Destination{placeOf(st)}, Interval: time.Millisecond, Logger: log}).Run(context.Background())
 		}
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -116,7 +116,7 @@ func TestFollowKilledReportsNoDamage(t *testing.T) {
 	_ = cmd.Wait() // the error only reports the kill
 	var warnings bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	testenv.Must(t, New(Config{Path: path, Places: w.places(), Logger: log}).Promote(t.Context()))
+	testenv.Must(t, New(Config{Path: path, Destinations: w.places(), Logger: log}).Promote(t.Context()))
 	if w.equals(path); warnings.Len() > 0 {
 		t.Errorf("logged %s", &warnings)
 	}
@@ -177,7 +177,7 @@ func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	behind, err := dir.New(old, nil)
 	testenv.Must(t, err)
 	f := follow(t, path, placeOf(behind))
-	for !errors.Is(f.Status().Places[0].Err, ErrBehind) {
+	for !errors.Is(f.Status().Destinations[0].Err, ErrBehind) {
 		<-f.Changed()
 	}
 	testenv.Must(t, f.end())

@@ -34,7 +34,7 @@ func TestArchiveThatShrinksAfterThePollUndoesNothing(t *testing.T) {
 		w.remove(1, layout.LevelRaw, 4, 4)
 		w.remove(1, layout.LevelRaw, 2, 2)
 	})}))
-	s := f.waitFor("a verdict", func(s Status) bool { return errors.Is(s.Places[0].Err, ErrBehind) || s.Position.TXID == 1 })
+	s := f.waitFor("a verdict", func(s Status) bool { return errors.Is(s.Destinations[0].Err, ErrBehind) || s.Position.TXID == 1 })
 	if s.Position != w.timeline[1].Post {
 		t.Errorf("the replica has gone back to %s, want %s", s.Position, w.timeline[1].Post)
 	}

@@ -130,7 +130,7 @@ func (f *Follower) noteCommit(at time.Time, d *destination) {
 func (f *Follower) download(ctx context.Context, l *live, d *destination, at walstream.Position,
 	why error) (got *fetched, plan *restore.Plan, err error) {
 	alive := func() {}
-	if len(f.cfg.Places) > 1 {
+	if len(f.cfg.Destinations) > 1 {
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
 		defer cancel(nil)

@@ -46,7 +46,7 @@ func TestFollowMoved(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	for range 2 {
-		if err := New(Config{Path: path, Places: w.places()}).Run(ctx); !errors.Is(err, ErrInTheWay) {
+		if err := New(Config{Path: path, Destinations: w.places()}).Run(ctx); !errors.Is(err, ErrInTheWay) {
 			t.Errorf("another replica at the path: %v", err)
 		}
 	}

@@ -222,7 +222,7 @@ const testTimeout = 500 * time.Millisecond
 // follow starts a follower with its replica at path.
 func follow(t testing.TB, path string, places ...Destination) *following {
 	t.Helper()
-	f := New(Config{Path: path, Places: places, Interval: time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	f := New(Config{Path: path, Destinations: places, Interval: time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	f.timeout = testTimeout
 	ctx, cancel := context.WithCancel(context.Background())
 	done, once := make(chan error, 1), false

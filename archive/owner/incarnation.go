@@ -109,7 +109,7 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not yet recorded its address"
 		if len(o.Members) > 0 {
-			with = o.Places()
+			with = o.MemberList()
 		}
 		return fmt.Errorf("archive %s: %w: it was bootstrapped from the archive at epoch %d with %s; "+
 			"this instance started in epoch %d and can no longer write to the archive; "+
@@ -154,9 +154,9 @@ func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	return write(ctx, s, o, next)
 }
 
-// Places returns the names and addresses of the cluster's members as a comma-separated list, for use in error
+// MemberList returns the names and addresses of the cluster's members as a comma-separated list, for use in error
 // messages.
-func (o Owner) Places() string {
+func (o Owner) MemberList() string {
 	var all []string
 	for _, m := range o.Members {
 		all = append(all, m.Name+" at "+m.Address)

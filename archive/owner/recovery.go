@@ -108,5 +108,5 @@ func (o Owner) describeMembers() string {
 	if len(o.Members) == 0 {
 		return "and now writes to this archive"
 	}
-	return "and now writes to this archive (" + o.Places() + ")"
+	return "and now writes to this archive (" + o.MemberList() + ")"
 }

@@ -18,10 +18,10 @@ const (
 // Saved is what a host must remember across restarts to use the archive as a Raft voter. The host stores it in
 // its data directory.
 type Saved struct {
-	Version int    `json:"version"`
-	ID      string `json:"id"`
-	Key     []byte `json:"key"`
-	Place   string `json:"place"` // identifies the object store that holds the voter's state
+	Version     int    `json:"version"`
+	ID          string `json:"id"`
+	Key         []byte `json:"key"`
+	Destination string `json:"place"` // identifies the object store that holds the voter's state
 	// The Number field is the highest sequence number that this host has seen in the archive voter's stored
 	// state. Each write increments that number, so reading a lower one reveals a rollback. The field is saved
 	// only occasionally, so it may lag.

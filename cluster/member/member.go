@@ -106,7 +106,7 @@ func New(config Config, self, id string) *Member {
 func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan struct{}) (err error) {
 	m.keys = keys
 	m.Mux, err = mux.Listen(ctx, mux.Config{Listen: m.config.Listen, Keyring: keys, Foreign: m.Foreign,
-		Places: filepath.Join(m.config.DataDir, "places.json"), Outside: m.mayBeReplica, Logger: m.logger})
+		AddressCache: filepath.Join(m.config.DataDir, "places.json"), Outside: m.mayBeReplica, Logger: m.logger})
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func TestFoundAfterRestart(t *testing.T) {
 	token, path := secure.NewToken(), filepath.Join(t.TempDir(), "places.json")
 	b := listen(t, token, "b", nil)
 	serveEcho(b)
-	remembering := func(c *mux.Config) { c.Places = path }
+	remembering := func(c *mux.Config) { c.AddressCache = path }
 	const nowhere = "b@127.0.0.1:1"
 	a := listen(t, token, "a", remembering)
 	greet(t, a, mux.At("b", b.Addr().String()))

@@ -47,9 +47,9 @@ type Config struct {
 	HandshakeTimeout time.Duration
 	// MaxHandshakes limits the number of accepted connections with an unfinished handshake. The default is 256.
 	MaxHandshakes int
-	// The Places field names a file that caches the addresses of other nodes, so that a restarted node can find
+	// The AddressCache field names a file that caches the addresses of other nodes, so that a restarted node can find
 	// them without DNS. If it is empty, the cache is kept only in memory.
-	Places string
+	AddressCache string
 	// Outside reports whether this node may be outside the network whose addresses the other nodes advertise, as a read
 	// replica may; see [Mux.Detours]. By default it is not.
 	Outside func() bool
@@ -107,7 +107,7 @@ func Listen(ctx context.Context, config Config) (*Mux, error) {
 	m := &Mux{
 		config: config, sockets: network.From(ctx), tcp: tcp, udp: udp,
 		pending:   newPending(config.MaxHandshakes),
-		addresses: loadAddressCache(config.Places),
+		addresses: loadAddressCache(config.AddressCache),
 		handlers:  make(map[string]Handler),
 		conns:     make(map[*Conn]struct{}),
 	}

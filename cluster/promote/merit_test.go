@@ -28,7 +28,7 @@ func TestChooseAvoidsFullDisks(t *testing.T) {
 		"former primary is back":      {Input{Answers: []Answer{a.full(), b}, Former: "b"}, "b"},
 	} {
 		in := tt.in
-		in.Self, in.Voters, in.Databases, in.Line = "a", []string{"a", "b", "c"}, []string{"app"}, line
+		in.Self, in.Voters, in.Databases, in.Timeline = "a", []string{"a", "b", "c"}, []string{"app"}, line
 		if got, err := Choose(in); err != nil || got.HandOver != tt.want {
 			t.Errorf("%s: hands over to %q, want %q: %v", name, got.HandOver, tt.want, err)
 		}

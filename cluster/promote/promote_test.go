@@ -51,7 +51,7 @@ func TestChosenStays(t *testing.T) {
 		"abstains":       {answer("a", pos(3, 20)).noPromote(), "b"},
 	} {
 		got, err := Choose(Input{
-			Self: "a", Voters: []string{"a", "b"}, Databases: []string{"app"}, Line: line, Chosen: true,
+			Self: "a", Voters: []string{"a", "b"}, Databases: []string{"app"}, Timeline: line, Chosen: true,
 			Answers: []Answer{tt.self, answer("b", pos(3, 20)).priority(9)},
 		})
 		if err != nil || got.HandOver != tt.want {
@@ -123,7 +123,7 @@ func TestChoose(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := Choose(Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app", "log"}, Line: line, Answers: c.answers})
+			got, err := Choose(Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app", "log"}, Timeline: line, Answers: c.answers})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -152,7 +152,7 @@ func TestChooseNeedsMajorityAndSelf(t *testing.T) {
 		"abstains, handed over before": {[]Answer{answer("a").noPromote(), answer("excluded")}, ErrAbstain},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Line: line, Answers: c.answers}
+			in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Timeline: line, Answers: c.answers}
 			if name == "abstains, handed over before" {
 				in.Voters, in.Excluded = []string{"a", "excluded", "c"}, []string{"excluded"}
 			}

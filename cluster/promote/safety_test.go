@@ -15,7 +15,7 @@ func TestTargetIncludesCommitsOfUnsuitableVoters(t *testing.T) {
 		"excluded":       func(in *Input, _ *Answer) { in.Excluded = []string{"b"} },
 		"former primary": func(in *Input, _ *Answer) { in.Chosen, in.Former = true, "b" },
 	} {
-		in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Line: line,
+		in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Timeline: line,
 			Answers: []Answer{answer("a", pos(3, 20)), answer("b", pos(3, 21))}}
 		change(&in, &in.Answers[1])
 		if got, err := Choose(in); err != nil || got.Targets["app"].Position != pos(3, 21) {
@@ -29,7 +29,7 @@ func TestOnlyDistinctVotersFormQuorum(t *testing.T) {
 		"half of the voters": {"a", "b"}, "a repeated answer": {"a", "b", "b"}, "a read replica": {"a", "b", "r"},
 		"without the candidate": {"b", "c", "d"},
 	} {
-		in := Input{Self: "a", Voters: []string{"a", "b", "c", "d"}, Databases: []string{"app"}, Line: line}
+		in := Input{Self: "a", Voters: []string{"a", "b", "c", "d"}, Databases: []string{"app"}, Timeline: line}
 		for _, node := range nodes {
 			in.Answers = append(in.Answers, answer(node, pos(3, 20)))
 		}
@@ -43,7 +43,7 @@ func TestTargetHasChecksumOfMostVoters(t *testing.T) {
 	odd := pos(3, 20)
 	odd.Checksum++
 	for i, node := range []string{"a", "b", "c"} {
-		in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Line: line,
+		in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Timeline: line,
 			Answers: []Answer{answer("a", pos(3, 20)), answer("b", pos(3, 20)), answer("c", pos(3, 20))}}
 		in.Answers[i] = answer(node, odd)
 		got, err := Choose(in)
@@ -54,7 +54,7 @@ func TestTargetHasChecksumOfMostVoters(t *testing.T) {
 }
 
 func TestSourcesAreTheCandidateAndThenSortedByID(t *testing.T) {
-	got, err := Choose(Input{Self: "b", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Line: line,
+	got, err := Choose(Input{Self: "b", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Timeline: line,
 		Answers: []Answer{answer("c", pos(3, 20)), answer("b", pos(3, 20)), answer("a", pos(3, 20))}})
 	if err != nil || !slices.Equal(got.Targets["app"].From, []string{"b", "a", "c"}) {
 		t.Errorf("got %+v, %v", got, err)
@@ -63,7 +63,7 @@ func TestSourcesAreTheCandidateAndThenSortedByID(t *testing.T) {
 
 func TestFullCandidateYieldsToFormerPrimaryOnlyInFailover(t *testing.T) {
 	for chosen, want := range map[bool]string{false: "b", true: ""} {
-		in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Line: line,
+		in := Input{Self: "a", Voters: []string{"a", "b", "c"}, Databases: []string{"app"}, Timeline: line,
 			Chosen: chosen, Former: "b", Answers: []Answer{answer("a", pos(3, 20)), answer("b", pos(3, 19))}}
 		in.Answers[0].Full = true
 		if got, err := Choose(in); err != nil || got.HandOver != want {

@@ -84,12 +84,12 @@ func (l *life) add(node string, log []state.Position) {
 // quorum.
 func (a *archiveWorld) promote(l *life, self string) {
 	l.apply(state.Command{Candidacy: &state.Candidacy{Node: self}})
-	in := promote.Input{Self: self, Voters: l.members(), Databases: []string{db}, Line: l.state.Line()}
+	in := promote.Input{Self: self, Voters: l.members(), Databases: []string{db}, Timeline: l.state.Timeline()}
 	others := slices.DeleteFunc(l.members(), func(id string) bool { return id == self })
 	a.rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for _, id := range append([]string{self}, others[:len(in.Voters)/2]...) {
 		answer := promote.Answer{Node: id, Positions: map[string]state.Position{}}
-		if log := onLine(in.Line, l.logs[id]); len(log) > 0 {
+		if log := onLine(in.Timeline, l.logs[id]); len(log) > 0 {
 			answer.Positions[db] = log[len(log)-1]
 		}
 		in.Answers = append(in.Answers, answer)
@@ -180,7 +180,7 @@ func (a *archiveWorld) join(l *life) {
 	log := l.logs[l.state.Primary.Node]
 	own, err := owner.Read(a.ctx, a.store)
 	if err == nil && own.Check(a.store, clusterID, l.state.Began(), l.key) == nil {
-		if from := a.newest(); len(from) > 0 && l.state.Line().OnLine(db, from[len(from)-1]) && len(from) >= len(l.acked) {
+		if from := a.newest(); len(from) > 0 && l.state.Timeline().Contains(db, from[len(from)-1]) && len(from) >= len(l.acked) {
 			a.counts.seeded++
 			log = from
 		}

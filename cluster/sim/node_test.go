@@ -251,7 +251,7 @@ func (n *node) stateChanged() {
 		return
 	}
 	n.settling = p.Epoch
-	line := n.state().Line()
+	line := n.state().Timeline()
 	n.after(n.w.between(0, []time.Duration{0, 100 * ms}[n.w.rand.IntN(2)]), func() {
 		if q, ok := n.following(); ok && q.Epoch == p.Epoch && n.settling == p.Epoch {
 			n.settled = p.Epoch

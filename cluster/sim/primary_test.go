@@ -111,7 +111,7 @@ func (n *node) lead(term int) {
 		}
 		n.candidacyVoters, _ = n.voters()
 		n.w.tracef(n, "stands in epoch %d, voters %b", r.epoch, n.candidacyVoters)
-		n.epoch, n.line, n.logs = r.epoch, n.state().Line(), map[string][]state.Position{}
+		n.epoch, n.line, n.logs = r.epoch, n.state().Timeline(), map[string][]state.Position{}
 		n.confirmed, n.minState = true, [2]uint64{max(n.minState[0], r.epoch), n.minState[1]}
 		n.requestPositions(r.epoch)
 		n.after(4*timing.Lease, func() { n.giveUp(r.epoch, term) })
@@ -160,13 +160,13 @@ func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []stat
 	}
 	n.answers = append(n.answers, a)
 	n.logs[a.Node] = log
-	in := promote.Input{Self: id(n.i), Voters: n.candidacyVoters.ids(), Databases: []string{db}, Line: n.line, Answers: n.answers}
+	in := promote.Input{Self: id(n.i), Voters: n.candidacyVoters.ids(), Databases: []string{db}, Timeline: n.line, Answers: n.answers}
 	own := n.logs[id(n.i)] != nil
 	switch {
 	case n.w.rules.anyAnswer || n.w.rules.ownPosition && own && len(n.logs) > len(in.Voters)/2:
 		in.Voters = []string{id(n.i)}
 	case n.w.rules.noCut || n.w.rules.noLine:
-		in.Line = state.Timeline{}
+		in.Timeline = state.Timeline{}
 	}
 	plan, err := promote.Choose(in)
 	if err != nil || n.w.absences.mustWait(n) {
@@ -306,7 +306,7 @@ func (n *node) serve(epoch uint64) {
 		n.after(5*ms, func() { n.serve(epoch) })
 		return
 	}
-	if _, ok := n.state().Line().Start(db, epoch); !ok {
+	if _, ok := n.state().Timeline().Start(db, epoch); !ok {
 		n.initDatabase(epoch)
 		return
 	}
@@ -345,7 +345,7 @@ func (n *node) awaitDatabaseInit(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
 	}
-	if _, ok := n.state().Line().Start(db, epoch); ok {
+	if _, ok := n.state().Timeline().Start(db, epoch); ok {
 		n.serve(epoch)
 		return
 	}

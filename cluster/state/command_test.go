@@ -140,15 +140,15 @@ func TestRefusals(t *testing.T) {
 // discarded only if the primary uses AddDatabase to declare that the database starts out empty.
 func TestEmptyEndsNoLine(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), promote(2, "n2", Position{}))
-	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {
+	if _, ok := s.Timeline().Start("app", 2); ok || !s.Timeline().Contains("app", pos(1, 9)) {
 		t.Errorf("history is %v", s.History)
 	}
 	back := mustApply(t, s, candidacy("n1"), promote(3, "n1", pos(1, 9)))
-	if got, _ := back.Line().Start("app", 3); got != pos(1, 9) {
+	if got, _ := back.Timeline().Start("app", 3); got != pos(1, 9) {
 		t.Errorf("it comes back at %v", got)
 	}
 	begun := mustApply(t, s, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 2}}, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 2}})
-	if got, ok := begun.Line().Start("app", 2); !ok || !got.IsZero() || begun.Line().OnLine("app", pos(1, 9)) {
+	if got, ok := begun.Timeline().Start("app", 2); !ok || !got.IsZero() || begun.Timeline().Contains("app", pos(1, 9)) {
 		t.Errorf("history is %v", begun.History)
 	}
 	if _, err := tryApply(t, begun, Command{AddDatabase: &AddDatabase{Name: "app", Epoch: 1}}); !errors.Is(err, ErrStaleEpoch) {
@@ -202,10 +202,10 @@ func TestHistoryIsBounded(t *testing.T) {
 	if len(s.History) > MaxHistory+1 {
 		t.Errorf("%d terms", len(s.History))
 	}
-	if got, ok := s.Line().Start("rare", 1); !ok || !got.IsZero() {
+	if got, ok := s.Timeline().Start("rare", 1); !ok || !got.IsZero() {
 		t.Error("the only start of a database was dropped")
 	}
-	if !s.Line().OnLine("app", pos(s.Epoch, txid+5)) || !s.Line().OnLine("rare", pos(1, 7)) {
+	if !s.Timeline().Contains("app", pos(s.Epoch, txid+5)) || !s.Timeline().Contains("rare", pos(1, 7)) {
 		t.Error("the line is broken")
 	}
 }
@@ -227,11 +227,11 @@ func TestManyDatabases(t *testing.T) {
 		}
 		s = applyUnchecked(t, applyUnchecked(t, s, candidacy("n1")), Command{Promote: &Promote{Epoch: s.Epoch + 1, Node: "id-n1", Start: start}})
 	}
-	data, err := json.Marshal(s.Line())
+	data, err := json.Marshal(s.Timeline())
 	if err != nil || len(data) > 3<<20 {
 		t.Errorf("%d bytes, %v", len(data), err)
 	}
-	if !s.Line().OnLine("database-2999", pos(s.Epoch, 8)) {
+	if !s.Timeline().Contains("database-2999", pos(s.Epoch, 8)) {
 		t.Error("the line is broken")
 	}
 }
@@ -296,7 +296,7 @@ func TestCandidacyDropsUnneededStarts(t *testing.T) {
 	for _, term := range s.History {
 		starts += len(term.Start)
 	}
-	if _, kept := s.Line().Start("t2", 2); !kept || starts > MaxStarts+terms {
+	if _, kept := s.Timeline().Start("t2", 2); !kept || starts > MaxStarts+terms {
 		t.Errorf("%d positions; the newest of an unregistered database is kept: %v", starts, kept)
 	}
 	// The older binary's promotion must succeed here too.

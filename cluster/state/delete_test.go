@@ -30,11 +30,11 @@ func TestDeleteDatabase(t *testing.T) {
 		t.Errorf("the repeated deletion affected the new database: %+v", s)
 	}
 	for p, want := range map[Position]bool{pos(1, 5): false, pos(1, 50): false, pos(2, 9): false, pos(2, 10): true, {}: true} {
-		if got := s.Line().OnLine("app", p); got != want {
+		if got := s.Timeline().Contains("app", p); got != want {
 			t.Errorf("%s is on the timeline: %t, want %t", p, got, want)
 		}
 	}
-	if cut := s.Line().Cut("app", pos(2, 9), nil); !cut.IsZero() {
+	if cut := s.Timeline().Cut("app", pos(2, 9), nil); !cut.IsZero() {
 		t.Errorf("the deleted log is kept up to %s", cut)
 	}
 }

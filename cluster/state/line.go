@@ -133,10 +133,10 @@ func (l Timeline) effectiveSegments(db string) []Segment {
 	return segments
 }
 
-// The OnLine method reports whether position p lies on the database's timeline. That is the case if no failover
+// The Contains method reports whether position p lies on the database's timeline. That is the case if no failover
 // has discarded the commit at p or the commits leading up to it, and its database was not deleted. The result is always true for the zero
 // position.
-func (l Timeline) OnLine(db string, p Position) bool {
+func (l Timeline) Contains(db string, p Position) bool {
 	if l.IsDeleted(db, p) {
 		return false
 	}

@@ -77,11 +77,11 @@ func TestOnLine(t *testing.T) {
 		{pos(4, 9), false}, {pos(4, 10), true}, {divergedPos(4, 10), false}, {pos(4, 25), true}, {divergedPos(4, 25), false}, {pos(4, 26), false},
 		{pos(5, 25), false}, {pos(7, 25), true}, {pos(7, 1000), true}, {pos(8, 1000), false},
 	} {
-		if got := history().OnLine("app", c.p); got != c.want {
+		if got := history().Contains("app", c.p); got != c.want {
 			t.Errorf("%v: %v", c.p, got)
 		}
 	}
-	if !history().OnLine("unknown", pos(9, 9)) || !(Timeline{}).OnLine("app", pos(9, 9)) {
+	if !history().Contains("unknown", pos(9, 9)) || !(Timeline{}).Contains("app", pos(9, 9)) {
 		t.Error("something is known against a database that no term has begun")
 	}
 }
@@ -145,11 +145,11 @@ func TestNotBegunYet(t *testing.T) {
 		{pos(4, 25), pos(7, 200)}, // a log that ends before the newest epoch
 	} {
 		last := log[len(log)-1]
-		if got := line.Cut("app", last, logOf(log...)); got != last || !line.OnLine("app", last) {
-			t.Errorf("%v: cut to %v, on line %v", log, got, line.OnLine("app", last))
+		if got := line.Cut("app", last, logOf(log...)); got != last || !line.Contains("app", last) {
+			t.Errorf("%v: cut to %v, on line %v", log, got, line.Contains("app", last))
 		}
 	}
-	if line.OnLine("app", pos(5, 25)) {
+	if line.Contains("app", pos(5, 25)) {
 		t.Error("an older term has shipped what it never began")
 	}
 	if got := line.Cut("app", pos(9, 3), logOf(pos(7, 25), pos(8, 2), pos(9, 3))); got != pos(8, 2) {
@@ -178,7 +178,7 @@ func cutIsOnLine(t *testing.T, line Timeline, all []Position) {
 	t.Helper()
 	onLine := map[Position]bool{}
 	for _, p := range all {
-		onLine[p] = line.OnLine("app", p)
+		onLine[p] = line.Contains("app", p)
 	}
 	for i, a := range all {
 		for j, b := range all[i:] {

@@ -22,13 +22,13 @@ type ResumeDatabase struct {
 // failovers. The result is false if this primary's takeover of the database is already recorded.
 func (l Timeline) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
-	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
+	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.Contains(db, from)
 }
 
 // resumeDatabase records c.From as the position from which the current primary continues writing an existing
 // database. It does nothing if the database already has a start position in this epoch.
 func (s *State) resumeDatabase(c ResumeDatabase) error {
-	line, last := s.Line(), len(s.History)-1
+	line, last := s.Timeline(), len(s.History)-1
 	if last < 0 || line.Newest() != c.Epoch {
 		return fmt.Errorf("resume database %s in epoch %d: %w: the current epoch is %d", c.Name, c.Epoch, ErrStaleEpoch,
 			line.Newest())

@@ -23,7 +23,7 @@ func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	for p, want := range map[Position]bool{
 		pos(1, 4): true, pos(1, 5): true, divergedPos(1, 5): false, pos(1, 6): false, pos(2, 7): true, pos(2, 8): false,
 	} {
-		if got := s.Line().OnLine("app", p); got != want {
+		if got := s.Timeline().Contains("app", p); got != want {
 			t.Errorf("%s is on the line: %t, want %t", p, got, want)
 		}
 	}

@@ -23,8 +23,8 @@ var ErrManySent = errors.New("too many change sinks")
 // The Sent type is the Raft command that saves the progress of change data capture.
 type Sent struct {
 	Epoch uint64 `json:"epoch"`
-	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
-	Places map[string]string `json:"places"`
+	// Cursors maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
+	Cursors map[string]string `json:"places"`
 	// Receivers lists the names of all configured consumers of row changes. If State.Sent would exceed
 	// [MaxSent] cursors, the cursors of consumers missing from this list are deleted.
 	Receivers []string `json:"receivers"`
@@ -42,7 +42,7 @@ func (s *State) recordSent(c Sent) error {
 	if next == nil {
 		next = map[string]string{}
 	}
-	for key, cursor := range c.Places {
+	for key, cursor := range c.Cursors {
 		receiver, db, _ := strings.Cut(key, "/")
 		if !namePattern.MatchString(receiver) || len(cursor) > MaxSentPlace {
 			return fmt.Errorf("record cursor of sink %.64q: %w", key, ErrInvalid)
@@ -101,7 +101,7 @@ func (s *State) IsNewSink(name string) bool {
 // command. A cursor identifies the last row change delivered to a consumer. Cursors of unregistered databases
 // are ignored.
 func (s *State) Knows(sent Sent) bool {
-	for key, cursor := range sent.Places {
+	for key, cursor := range sent.Cursors {
 		_, db, _ := strings.Cut(key, "/")
 		if s.Sent[key] != cursor && s.IsRegistered(db) {
 			return false

@@ -9,7 +9,7 @@ import (
 )
 
 func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Command {
-	return Command{Sent: &Sent{Epoch: epoch, Places: cursors, Receivers: receivers}}
+	return Command{Sent: &Sent{Epoch: epoch, Cursors: cursors, Receivers: receivers}}
 }
 
 // The cluster state stores cursors that record how far each consumer has read a database's row changes. The

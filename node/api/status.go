@@ -295,12 +295,12 @@ type Archive struct {
 	Encrypted bool              `json:"encrypted,omitempty"`
 	Databases []ArchiveDatabase `json:"databases"`
 	// Reason explains why State is unknown, or why the archive as a whole is failing. If the archive has
-	// several destinations, Reason is empty and each entry of Places has its own.
+	// several destinations, Reason is empty and each entry of Destinations has its own.
 	Reason string `json:"reason,omitempty"`
-	// Places lists the destinations if the archive has more than one. In that case URL is the first
+	// Destinations lists the destinations if the archive has more than one. In that case URL is the first
 	// destination's, State is the worst state among them, and each database's progress is that of the
 	// destination that is furthest ahead.
-	Places []ArchiveDestination `json:"places,omitempty"`
+	Destinations []ArchiveDestination `json:"places,omitempty"`
 	// Vote is the status of the archive as a tiebreaking voter between two hosts. It is nil if that feature is
 	// neither configured nor possible for this cluster.
 	Vote *ArchiveVote `json:"vote,omitempty"`

@@ -182,16 +182,16 @@ func TestFileNames(t *testing.T) {
 		{"app", "/app/app.db-old", "app.db"},
 	} {
 		file := FileName(test.name, test.path)
-		if place := c.CopyPlace(test.name, file); file != test.want || place != "/srv/"+test.want {
+		if place := c.ReplicaPath(test.name, file); file != test.want || place != "/srv/"+test.want {
 			t.Errorf("%s at %s: called %s, and a copy is at %s; want %s", test.name, test.path, file, place, test.want)
 		}
 	}
 	nested := Config{DBDir: "/srv", DBDirNested: true}
-	if got := nested.CopyPlace("t1--app", "t1--app.sqlite3"); got != "/srv/t1/app.sqlite3" {
+	if got := nested.ReplicaPath("t1--app", "t1--app.sqlite3"); got != "/srv/t1/app.sqlite3" {
 		t.Errorf("a tenant's is at %s", got)
 	}
 	for _, told := range []string{"", "other.sqlite3", "app/../../x", "app.db/x", "app.a b"} {
-		if got := c.CopyPlace("app", told); got != "/srv/app.db" {
+		if got := c.ReplicaPath("app", told); got != "/srv/app.db" {
 			t.Errorf("called %q it is at %s", told, got)
 		}
 	}

@@ -86,7 +86,7 @@ func (c *coalescer) mergeHeader(h *walstream.Header) error {
 		return fmt.Errorf("%w: a record of kind %d at %s", ErrNotOneLine, h.Kind, h.Post)
 	case c.count == 0:
 		c.header = *h
-		c.header.Place = walstream.WALPosition{}
+		c.header.WAL = walstream.WALPosition{}
 		return nil
 	case h.Database != c.header.Database, h.Pre != c.header.Post:
 		return fmt.Errorf("%w: %s at %s after %s at %s", ErrNotOneLine, h.Database, h.Pre, c.header.Database, c.header.Post)

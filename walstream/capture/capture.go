@@ -112,7 +112,7 @@ func New(cfg Config) (*Capture, error) {
 		reader: newReader(cfg.DB, cfg.MemoryBytes),
 		update: new(pagesum.Update),
 	}
-	c.mu.pos, c.mu.place = cfg.Start, cfg.Place
+	c.mu.pos, c.mu.place = cfg.Start, cfg.WAL
 	return c, nil
 }
 
@@ -124,8 +124,8 @@ func (c *Capture) Position() walstream.Position {
 	return c.mu.pos
 }
 
-// Place returns the WAL location that corresponds to Position.
-func (c *Capture) Place() walstream.WALPosition {
+// WALPosition returns the WAL location that corresponds to Position.
+func (c *Capture) WALPosition() walstream.WALPosition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.place
@@ -416,7 +416,7 @@ func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, 
 		Time:      time.Now().Truncate(time.Millisecond),
 		Pre:       pre,
 		Post:      walstream.Position{Epoch: c.cfg.Epoch, TXID: pre.TXID + walstream.TXID(commits), Checksum: sum},
-		Place:     c.db.Place(to.salt, to.frame, to.cksum),
+		WAL:       c.db.WALPosition(to.salt, to.frame, to.cksum),
 	}
 }
 
@@ -430,7 +430,7 @@ func (c *Capture) advanceLocked(to walPoint, pos walstream.Position) {
 	c.at = to
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.pos, c.mu.place = pos, c.db.Place(to.salt, to.frame, to.cksum)
+	c.mu.pos, c.mu.place = pos, c.db.WALPosition(to.salt, to.frame, to.cksum)
 	if restarted {
 		c.mu.stats.Restarts++
 	}

@@ -32,11 +32,11 @@ type Config struct {
 	// Start is the position at which this node's transaction log ends, or zero if the log has nothing for this
 	// database.
 	Start walstream.Position
-	// The Place field is the location in the WAL from which [Capture.Resume] continues reading. It lies just
+	// The WAL field is the location in the WAL from which [Capture.Resume] continues reading. It lies just
 	// after the commit that brought the database to the position Config.Start. It is zero if unknown.
-	Place walstream.WALPosition
+	WAL walstream.WALPosition
 	// FileAtStart, if not nil, reports whether the database file is unchanged since it had the content of Start and
-	// an empty WAL. If the WAL lacks Place, [Capture.Resume] then continues from the first frame. Resume calls it
+	// an empty WAL. If the WAL lacks that location, [Capture.Resume] then continues from the first frame. Resume calls it
 	// under its read lock, so the WAL cannot restart after the check.
 	FileAtStart func() bool
 	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped

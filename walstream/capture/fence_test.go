@@ -39,7 +39,7 @@ func TestFenced(t *testing.T) {
 	// changes this flag.
 	check := func(want int) {
 		t.Helper()
-		n, proven, err := capture.Uncaptured(t.Context(), w.db, w.c.Place(), w.table)
+		n, proven, err := capture.Uncaptured(t.Context(), w.db, w.c.WALPosition(), w.table)
 		if n != want || !proven || err != nil {
 			t.Fatalf("%d commits not captured (proven %v, %v), want %d", n, proven, err, want)
 		}

@@ -201,7 +201,7 @@ type deltaSink struct {
 func (*deltaSink) NeedsPreviousPages() bool { return true }
 
 func (s *deltaSink) Ship(ctx context.Context, t *walstream.Txn) error {
-	if t.Kind == walstream.KindPages && s.db.Index().Backfill() >= t.Place.Frame {
+	if t.Kind == walstream.KindPages && s.db.Index().Backfill() >= t.WAL.Frame {
 		s.spoiled.Add(1)
 	}
 	return s.Sink.Ship(ctx, t)

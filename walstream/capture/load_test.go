@@ -135,7 +135,7 @@ func TestCountWhileTruncated(t *testing.T) {
 			return
 		default:
 		}
-		if _, _, err := capture.Uncaptured(t.Context(), w.db, w.c.Place(), w.table); err != nil {
+		if _, _, err := capture.Uncaptured(t.Context(), w.db, w.c.WALPosition(), w.table); err != nil {
 			t.Errorf("after %d counts: %v", n, err)
 			<-done
 			return

@@ -51,7 +51,7 @@ func (o *oracle) Ship(_ context.Context, t *walstream.Txn) error {
 	if err := o.apply(t); err != nil {
 		return fmt.Errorf("%w: transaction %s: %w", errOracle, t.Post, err)
 	}
-	o.pos, o.place = t.Post, t.Place
+	o.pos, o.place = t.Post, t.WAL
 	o.txns++
 	close(o.changed)
 	o.changed = make(chan struct{})
@@ -64,7 +64,7 @@ func (o *oracle) apply(t *walstream.Txn) error {
 	if t.Pre != o.pos {
 		return fmt.Errorf("begins at %s, not at %s", t.Pre, o.pos)
 	}
-	if t.Post.TXID <= t.Pre.TXID || t.Post.Epoch == 0 || t.Kind != walstream.KindPages || t.Place == (walstream.WALPosition{}) {
+	if t.Post.TXID <= t.Pre.TXID || t.Post.Epoch == 0 || t.Kind != walstream.KindPages || t.WAL == (walstream.WALPosition{}) {
 		return fmt.Errorf("header %+v", t.Header)
 	}
 	o.size = int(t.PageSize)
@@ -194,7 +194,7 @@ func (w *fixture) start(change func(*capture.Config)) {
 func (w *fixture) newCapture(change func(*capture.Config)) {
 	w.t.Helper()
 	cfg := capture.Config{
-		DB: w.db, Name: "app", Epoch: 1, Start: w.oracle.pos, Place: w.oracle.place, Table: w.table, Sink: w.oracle,
+		DB: w.db, Name: "app", Epoch: 1, Start: w.oracle.pos, WAL: w.oracle.place, Table: w.table, Sink: w.oracle,
 	}
 	if change != nil {
 		change(&cfg)
@@ -230,7 +230,7 @@ func (w *fixture) close() {
 // uncaptured returns the number of commits not yet captured, or -1 if it cannot be determined.
 func (w *fixture) uncaptured() int {
 	w.t.Helper()
-	n, proven, err := capture.Uncaptured(w.t.Context(), w.db, w.c.Place(), nil)
+	n, proven, err := capture.Uncaptured(w.t.Context(), w.db, w.c.WALPosition(), nil)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -106,7 +106,7 @@ func runCaptureProcess(path string) error {
 	from := table.Position()
 	cfg := capture.Config{DB: db, Name: "app", Epoch: 1, Table: table, ForceFrames: 500, CheckpointFrames: 100}
 	log, err := openLog(path+".log", func(t *walstream.Txn) error {
-		cfg.Start, cfg.Place = t.Post, t.Place
+		cfg.Start, cfg.WAL = t.Post, t.WAL
 		if t.Post.Compare(from) <= 0 {
 			return nil
 		}

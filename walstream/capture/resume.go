@@ -30,7 +30,7 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 		}
 	}()
 	return c.start(ctx, false, func(h sqlitefile.IndexHeader, _ *sqlitedb.Snapshot) error {
-		place := c.Place()
+		place := c.WALPosition()
 		if err := checkContinuity(c.db, place, h); err != nil {
 			if c.Position() != c.cfg.Start || !c.cfg.FileAtStart() {
 				return err
@@ -113,7 +113,7 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	c.suspect, c.tainted = false, nil
 	c.limit.Store(noLimit)
 	c.hold = newWALHold(c.db)
-	c.ckpt = &checkpointer{db: c.db, limit: func() uint32 { return min(c.Place().Frame, c.limit.Load()) }}
+	c.ckpt = &checkpointer{db: c.db, limit: func() uint32 { return min(c.WALPosition().Frame, c.limit.Load()) }}
 	err = c.holdLocked(ctx, snapshot, begin)
 	if err == nil {
 		err = c.findUnsealedLocked(ctx)

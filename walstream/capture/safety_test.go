@@ -52,7 +52,7 @@ func TestResumeNeedsLastCapturedFrameInSameFile(t *testing.T) {
 		w := newSteppedFixture(t)
 		testenv.Must(w.t, w.c.Close())
 		w.commit()
-		w.newCapture(func(c *capture.Config) { change(&c.Place) })
+		w.newCapture(func(c *capture.Config) { change(&c.WAL) })
 		if err := w.c.Resume(t.Context()); !errors.Is(err, capture.ErrDiscontinuous) {
 			t.Errorf("%s: got %v, want ErrDiscontinuous", name, err)
 		}

@@ -92,7 +92,7 @@ func (f *feed) sendRecords(ctx context.Context) (deltaNext bool, err error) {
 		if err != nil {
 			return false, fmt.Errorf("read log of %s: %w", f.q.database, err)
 		}
-		if rec.Place == MergedPlace() {
+		if rec.WAL == MergedPlace() {
 			return false, fmt.Errorf("read log of %s: the commits after %v are merged: %w", f.q.database, rec.Pre,
 				txlog.ErrTruncated)
 		}

@@ -37,7 +37,7 @@ type Message struct {
 	// tests whether the NATS server lets the primary publish. Only the database and position in its header are
 	// meaningful.
 	//
-	// Header.Place, the transaction's location in the primary's WAL, is set only if the message contains the
+	// Header.WAL, the transaction's location in the primary's WAL, is set only if the message contains the
 	// transaction's pages. In a delta it only tells whether the transaction has such a location.
 	Header walstream.Header
 	// Record is the encoded transaction, whose CRC has been verified. It is nil unless the message carries a
@@ -84,7 +84,7 @@ func encodeNotice(b []byte, kind MessageKind, h *walstream.Header) []byte {
 	start := len(b)
 	b = append(b, messageVersion, byte(kind))
 	clean := *h
-	clean.Place = walstream.WALPosition{} // a location in this node's WAL is meaningless to the receiver
+	clean.WAL = walstream.WALPosition{} // a location in this node's WAL is meaningless to the receiver
 	b = walstream.AppendHeader(b, &clean)
 	return binary.BigEndian.AppendUint32(b, wire.CRC(b[start:]))
 }

@@ -42,7 +42,7 @@ func txn(rnd *rand.Rand, db string, pre walstream.Position, n int) *walstream.Tx
 			Epoch: max(pre.Epoch, 1), TXID: pre.TXID + 1 + walstream.TXID(rnd.IntN(3)),
 			Checksum: walstream.ChecksumFlag | walstream.Checksum(rnd.Uint64()),
 		},
-		Place: walstream.WALPosition{Inode: rnd.Uint64(), Frame: rnd.Uint32()},
+		WAL: walstream.WALPosition{Inode: rnd.Uint64(), Frame: rnd.Uint32()},
 	}
 	seed := rnd.Uint64()
 	return &walstream.Txn{Header: h, Pages: func(yield func(walstream.Page, error) bool) {

@@ -156,7 +156,7 @@ type view struct {
 // newViewLocked returns a view through which a reader sees one database's log, from the given location to its
 // current end. The segment files in that range stay open until the view is closed.
 func (l *Log) newViewLocked(st *index.State, from format.Location) *view {
-	v := &view{log: l, st: st, timeline: st.Line}
+	v := &view{log: l, st: st, timeline: st.Rewrites}
 	for _, s := range l.mu.segs {
 		if s.no < from.Seg || s.no > st.End.Seg {
 			continue
@@ -188,7 +188,7 @@ func (v *view) close() {
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()
-	return v.st.Line != v.timeline
+	return v.st.Rewrites != v.timeline
 }
 
 // walk calls visit for each transaction of db after the given position, until visit returns false. If an error

@@ -22,7 +22,7 @@ import (
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
-	wanted := vote.Wanted && t.vote.currentPlace() != ""
+	wanted := vote.Wanted && t.vote.currentDestination() != ""
 	if id != "" {
 		allReachable := !slices.ContainsFunc(hosts, func(h string) bool { return !t.keeper.Fresh(h) })
 		switch {
@@ -202,7 +202,7 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	if _, err := t.member.Apply(ctx, state.Command{MakeVoter: &state.MakeVoter{}}); err != nil {
 		return fmt.Errorf("remove the archive voter from the cluster state: %w", err)
 	}
-	if t.vote.currentPlace() != "" {
+	if t.vote.currentDestination() != "" {
 		if err := t.vote.config.Archive.Drop(ctx, id); err != nil {
 			t.logger.Info("cannot delete a former voter's record from the archive", "voter", id, "error", err)
 		}

@@ -22,10 +22,10 @@ import (
 // process: its state is one record in the object store (package archivevoter). Implementations must be safe for
 // concurrent use.
 type Archive interface {
-	// The Place method returns a string that identifies the archive's location. A node compares it with the
+	// The Destination method returns a string that identifies the archive's location. A node compares it with the
 	// saved location to detect a move. After a move, the node must not use the tie-breaking voter's state in
 	// the archive, because that state may be an outdated copy.
-	Place() string
+	Destination() string
 	// Open returns the object store that holds the archive voter's record. An error explains why the archive
 	// cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
@@ -78,8 +78,8 @@ type ArchiveVoter struct {
 	// The moved flag is set if this node's configured archive differs from the one that holds the archive
 	// voter's record. The node then cannot use that voter. Guarded by mu.
 	moved bool
-	// place is the archive's URL when the voter field was last set. Guarded by mu.
-	place string
+	// destination is the archive's URL when the voter field was last set. Guarded by mu.
+	destination string
 	// obstacle is the error that kept this primary from adding the archive as the cluster's third voter, or
 	// nil. Guarded by mu.
 	obstacle error
@@ -106,33 +106,33 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.adoptLocked(saved)
 }
 
-// currentPlace returns the URL of this node's archive, or "" if it has none. An inherited archive can change.
-func (a *ArchiveVoter) currentPlace() string {
+// currentDestination returns the URL of this node's archive, or "" if it has none. An inherited archive can change.
+func (a *ArchiveVoter) currentDestination() string {
 	if a.config.Archive == nil {
 		return ""
 	}
-	return a.config.Archive.Place()
+	return a.config.Archive.Destination()
 }
 
-// followPlace replaces the client if this node's archive has changed.
-func (a *ArchiveVoter) followPlace() {
+// followDestination replaces the client if this node's archive has changed.
+func (a *ArchiveVoter) followDestination() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.place != a.currentPlace() {
+	if a.destination != a.currentDestination() {
 		a.adoptLocked(a.saved)
 	}
 }
 
 func (a *ArchiveVoter) adoptLocked(saved archivevoter.Saved) {
-	a.saved, a.voter, a.moved, a.place = saved, nil, false, a.currentPlace()
-	if saved.ID == "" || saved.Lost || a.place == "" {
+	a.saved, a.voter, a.moved, a.destination = saved, nil, false, a.currentDestination()
+	if saved.ID == "" || saved.Lost || a.destination == "" {
 		return
 	}
-	if a.place != saved.Place {
+	if a.destination != saved.Destination {
 		a.moved = true
 		a.logger.Warn("this node now uses a different archive, which has no voter record; "+
 			"a new record is created when both hosts are available",
-			"voter", saved.ID, "was", saved.Place, "is", a.place)
+			"voter", saved.ID, "was", saved.Destination, "is", a.destination)
 		return
 	}
 	a.voter = archivevoter.New(archivevoter.Config{
@@ -197,14 +197,14 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 //
 // Both hosts must call this method before that voter is added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
-	if a.currentPlace() == "" {
+	if a.currentDestination() == "" {
 		return fmt.Errorf("%w: node %s has no archive that can vote; start it with the same --archive", member.ErrInvalid,
 			a.config.Name)
 	}
 	for a.get(id) == nil {
 		changed := a.member.Changed()
 		if vote := a.member.State().ArchiveVoter(); vote.ID == id {
-			saved := archivevoter.Saved{ID: id, Key: vote.Key, Place: a.config.Archive.Place()}
+			saved := archivevoter.Saved{ID: id, Key: vote.Key, Destination: a.config.Archive.Destination()}
 			if err := saved.Save(a.config.DataDir); err != nil {
 				return err
 			}
@@ -227,7 +227,7 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	checked := ""
 	for {
 		id := a.member.ArchiveVoter()
-		a.followPlace()
+		a.followDestination()
 		a.Speak()
 		v := a.get(id)
 		// A two-host cluster stores the state of a third voter in the archive. Read that state once for each

@@ -89,7 +89,7 @@ type memArchive struct {
 
 var lastCommit = state.Position{Epoch: testEpoch, TXID: 5}
 
-func (a *memArchive) Place() string                                    { return a.place }
+func (a *memArchive) Destination() string                              { return a.place }
 func (a *memArchive) Open(context.Context) (archivevoter.Store, error) { return a.store, nil }
 func (a *memArchive) Ready() error                                     { return a.notReady }
 

@@ -85,7 +85,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 			}
 			if errors.Is(err, errUploading) {
 				return fmt.Errorf("archive %s belongs to running cluster %s: its members (%s) do not respond, but %w; "+
-					stillRunningRemedy, at.URL, ownership.Cluster, owners[at.URL].Places(), err)
+					stillRunningRemedy, at.URL, ownership.Cluster, owners[at.URL].MemberList(), err)
 			} else if err != nil && len(sources) == 1 { // one of several destinations may be broken
 				return fmt.Errorf("check archive %s for new uploads: %w", at.URL, err)
 			}
@@ -94,7 +94,7 @@ func (b *Bootstrap) checkClusterDown(ctx context.Context, ownership *Ownership, 
 	})
 	if err == nil {
 		b.Logger.Warn("no member of the archive's cluster responds; bootstrapping the cluster from the archive on this node",
-			"archive", ownership.URLs(), "cluster", ownership.Cluster, "members", ownership.Owned[0].Owner.Places())
+			"archive", ownership.URLs(), "cluster", ownership.Cluster, "members", ownership.Owned[0].Owner.MemberList())
 	}
 	return err
 }

@@ -150,7 +150,7 @@ func (r *bootstrapRestore) findPoint(ctx context.Context, name string, in archiv
 		return nil, nil
 	}
 	places := voterlog.Restorer{Dir: r.bootstrap.Config.DataDir,
-		Warn: func(why error) { log.Warn("problem while restoring a database", "reason", why) }}.Places(r.sources, name)
+		Warn: func(why error) { log.Warn("problem while restoring a database", "reason", why) }}.Wrap(r.sources, name)
 	p, err := r.bootstrap.archives.FindIn(ctx, places, name, restore.Target{After: in.deleted}, restore.Patience)
 	var newest walstream.Position
 	if err == nil {

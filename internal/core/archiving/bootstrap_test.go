@@ -76,7 +76,7 @@ func (n *testNode) bootstrap() error {
 
 // occupyPath writes a file at the path of the database "app".
 func (n *testNode) occupyPath(content []byte) (path string) {
-	path = n.a.Config.CopyPlace("app", "")
+	path = n.a.Config.ReplicaPath("app", "")
 	testenv.Must(n.t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600)))
 	return path
 }

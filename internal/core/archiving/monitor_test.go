@@ -79,7 +79,7 @@ func (f *follower) follow(state api.ArchiveState, d time.Duration) int {
 	before := f.requests.Load()
 	for range d / time.Second {
 		f.node.a.primaryVerdicts.Store(&verdicts{NamesUploads: true, primary: f.node.state.Primary, at: time.Now(),
-			Places: []verdict{{ID: fanout.ID(testURL), State: state, Newest: f.newest()}}})
+			Destinations: []verdict{{ID: fanout.ID(testURL), State: state, Newest: f.newest()}}})
 		time.Sleep(time.Second)
 	}
 	return int(f.requests.Load() - before)

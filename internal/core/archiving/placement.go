@@ -34,7 +34,7 @@ type Placement struct {
 // Misplaced reports whether a recovery with cfg, and without a --db for the database, is known to put it where the
 // application did not use it. The recovery's --db-dir may well lead to the path that a --db used to name.
 func (p Placement) Misplaced(cfg config.Config, name string) bool {
-	return p.PathSum != "" && p.PathSum != pathSum(cfg.CopyPlace(name, p.File))
+	return p.PathSum != "" && p.PathSum != pathSum(cfg.ReplicaPath(name, p.File))
 }
 
 func pathSum(path string) string {
@@ -59,7 +59,7 @@ func describePlacement(cfg *config.Config, db config.Database, explicit bool) st
 	}
 	if cfg.DBDir != "" {
 		isTenant := !explicit && strings.HasPrefix(db.Path, filepath.Clean(cfg.DBDir)+"/")
-		if isTenant || config.FileIdentity(db.Path) == config.FileIdentity(cfg.CopyPlace(db.Name, file)) {
+		if isTenant || config.FileIdentity(db.Path) == config.FileIdentity(cfg.ReplicaPath(db.Name, file)) {
 			return store.Meta{metaInDBDir: "true"}
 		}
 	}

@@ -93,7 +93,7 @@ func (a *Archives) reclaimOnce(ctx context.Context, dest *destination) error {
 		return err
 	}
 	a.Logger.Warn("took over an archive; its previous cluster can no longer write to it; remove --adopt-archive now",
-		"archive", dest.url, "of", o.Cluster, "members", o.Places())
+		"archive", dest.url, "of", o.Cluster, "members", o.MemberList())
 	if a.Role.Session() != nil {
 		_, _ = dest.writableStore(ctx) // ends the term without waiting for the archiver's next attempt
 	}

@@ -171,5 +171,5 @@ func (a *Archives) mayBeReplaced(now time.Time) bool {
 	}
 	v := a.primaryVerdicts.Load()
 	return v == nil || now.Sub(v.at) > verdictTimeout ||
-		slices.ContainsFunc(v.Places, func(p verdict) bool { return p.State == api.ArchiveFailing })
+		slices.ContainsFunc(v.Destinations, func(p verdict) bool { return p.State == api.ArchiveFailing })
 }

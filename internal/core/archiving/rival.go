@@ -68,7 +68,7 @@ func (r ruling) refuse(url string, o owner.Owner) error {
 	if o.Cluster == "" {
 		return fmt.Errorf("archive %s has no %s, and %s; %s", url, layout.ClusterKey, r.refusal, remedy)
 	}
-	return fmt.Errorf("archive %s: %w (epoch %d, %s): %s; %s", url, owner.ErrOutlived, o.Epoch, o.Places(), r.refusal, remedy)
+	return fmt.Errorf("archive %s: %w (epoch %d, %s): %s; %s", url, owner.ErrOutlived, o.Epoch, o.MemberList(), r.refusal, remedy)
 }
 
 // surveyedRefusal is a refusal that took a survey. It stands until the record or the term changes, because every failed

@@ -84,7 +84,7 @@ func (a *archiverNode) PeerLogs(ctx context.Context, db string,
 	return func(yield func(iter.Seq2[*walstream.Txn, error]) bool) {
 		cluster, start := a.archives.Cluster, a.archives.TXLog.First(db)
 		// The archiver may know only the epoch of the folder. A log needs the epoch in which the position occurred.
-		for _, s := range slices.Backward(cluster.State().Line().Segments(db)) {
+		for _, s := range slices.Backward(cluster.State().Timeline().Segments(db)) {
 			if s.To >= after.TXID {
 				after.Epoch = min(after.Epoch, s.Epoch)
 				break

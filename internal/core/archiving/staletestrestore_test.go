@@ -11,7 +11,7 @@ import (
 // It says nothing about the archive that the primary writes.
 func TestFollowerDeclinesATestRestoreFromAnEarlierPrimarysArchive(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		n, q := newTestNode(t, testURL), TestRestoreRequest{Database: "app", Place: testURL}
+		n, q := newTestNode(t, testURL), TestRestoreRequest{Database: "app", Destination: testURL}
 		n.record(termRecord(4, ownAddress))
 		if _, err := n.a.testRestoreLocally(n.ctx, q); !errors.Is(err, errElsewhere) || isArchiveDamage(err) {
 			t.Errorf("in an earlier primary's archive: %v, want a refusal", err)

@@ -18,7 +18,7 @@ func TestVerdictNeedsEvidence(t *testing.T) {
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {
 		v := &verdicts{primary: p, at: now.Add(-age)}
 		for _, url := range urls {
-			v.Places = append(v.Places, verdict{ID: fanout.ID(url), State: api.ArchiveOK})
+			v.Destinations = append(v.Destinations, verdict{ID: fanout.ID(url), State: api.ArchiveOK})
 		}
 		return v
 	}

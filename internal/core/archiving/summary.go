@@ -17,7 +17,7 @@ func CombineStatus(places []api.ArchiveDestination) api.Archive {
 		return api.Archive{URL: first.URL, State: first.State, Reason: first.Reason, Databases: first.Databases,
 			Retention: first.Retention}
 	}
-	all := api.Archive{URL: first.URL, State: first.State, Places: places, Retention: first.Retention}
+	all := api.Archive{URL: first.URL, State: first.State, Destinations: places, Retention: first.Retention}
 	for _, p := range places[1:] {
 		if p.Retention != nil && p.Retention.Held {
 			all.Retention = p.Retention

@@ -42,7 +42,7 @@ func TestCombineStatus(t *testing.T) {
 		{"the first is away", []api.ArchiveDestination{place("a", unreachable), place("b", good)}, api.ArchiveFailing, goodWithError},
 		{"the second is slow", []api.ArchiveDestination{place("a", good), place("b", late)}, api.ArchiveLagging, good},
 	} {
-		want := api.Archive{URL: "a", State: tt.state, Databases: []api.ArchiveDatabase{tt.db}, Places: tt.places}
+		want := api.Archive{URL: "a", State: tt.state, Databases: []api.ArchiveDatabase{tt.db}, Destinations: tt.places}
 		if got := CombineStatus(tt.places); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", tt.name, got, want)
 		}

@@ -24,7 +24,7 @@ const MethodTestRestore = "node.tryout"
 // testRestore runs a test restore of a database from one destination. It delegates the work to a follower,
 // and runs it on this node only if no follower can.
 func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.Result, error) {
-	q := TestRestoreRequest{Database: name, Place: url, Rate: a.Policy().TestRate}
+	q := TestRestoreRequest{Database: name, Destination: url, Rate: a.Policy().TestRate}
 	r, err := DelegateTestRestore(ctx, a.testRestoreNodes(name), func(ctx context.Context, node string, q TestRestoreRequest,
 		answer *TestRestoreResponse) error {
 		return a.Cluster.Call(ctx, node, MethodTestRestore, q, answer)
@@ -48,11 +48,11 @@ func (a *Archives) testRestoreNodes(name string) (all []string) {
 
 // testRestoreLocally restores a database from the archive on this node and discards the result.
 func (a *Archives) testRestoreLocally(ctx context.Context, q TestRestoreRequest) (restore.Result, error) {
-	if !slices.Contains(a.Config.Archives(), q.Place) {
+	if !slices.Contains(a.Config.Archives(), q.Destination) {
 		return restore.Result{}, fmt.Errorf("this node has no archive at %s; start all nodes with the same --archive",
-			q.Place)
+			q.Destination)
 	}
-	st, err := a.OpenStore(ctx, q.Place)
+	st, err := a.OpenStore(ctx, q.Destination)
 	if err != nil {
 		return restore.Result{}, err
 	}

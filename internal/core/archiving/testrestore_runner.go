@@ -20,9 +20,9 @@ const (
 
 // TestRestoreRequest specifies a test restore.
 type TestRestoreRequest struct {
-	Database string `json:"database"`
-	Place    string `json:"place"` // URL of the destination
-	Rate     int64  `json:"rate"`  // read limit in bytes per second
+	Database    string `json:"database"`
+	Destination string `json:"place"` // URL of the destination
+	Rate        int64  `json:"rate"`  // read limit in bytes per second
 }
 
 // TestRestoreResponse is the outcome of a test restore. The zero value means that it is not done yet.
@@ -57,7 +57,7 @@ type testRestoreJob struct {
 
 // matches reports whether q requests this job's database and destination.
 func (r *testRestoreJob) matches(q TestRestoreRequest) bool {
-	return r.Database == q.Database && r.Place == q.Place
+	return r.Database == q.Database && r.Destination == q.Destination
 }
 
 // NewTestRestoreRunner returns a runner that calls the first function to perform each test restore. The second

@@ -98,7 +98,7 @@ func (p *progress) update(db *api.ArchiveDatabase) {
 // The verdicts type is the primary's report on the health of all archive destinations. The follower that
 // receives it fills in the unexported fields: which primary it asked, and when.
 type verdicts struct {
-	Places []verdict `json:"places"`
+	Destinations []verdict `json:"places"`
 	// NamesUploads is always true. A node of feature level 5 otherwise reads the archive more often.
 	NamesUploads bool `json:"namesUploads,omitempty"`
 
@@ -140,7 +140,7 @@ func (v *verdicts) forDestination(urls []string, index int, primary state.Primar
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")
 	}
-	unmatched, rank := slices.Clone(v.Places), 0
+	unmatched, rank := slices.Clone(v.Destinations), 0
 	for i, url := range urls {
 		id := fanout.ID(url)
 		at := slices.IndexFunc(unmatched, func(p verdict) bool { return p.ID == id })
@@ -177,7 +177,7 @@ func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
 			if session.Archiver != nil {
 				v.Newest = session.Archiver.At(i).Newest()
 			}
-			a.verdictCache.last.Places = append(a.verdictCache.last.Places, v)
+			a.verdictCache.last.Destinations = append(a.verdictCache.last.Destinations, v)
 		}
 	}
 	return a.verdictCache.last, nil

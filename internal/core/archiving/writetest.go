@@ -56,7 +56,7 @@ func (a *Archives) NewestUploads() (all Uploads) {
 // TestWrite returns nil if this node finds the primary's archive at one of its destinations, and can write there.
 func (a *Archives) TestWrite(ctx context.Context, newest Uploads) error {
 	began := time.Now()
-	primary := verdicts{Places: newest, at: began}
+	primary := verdicts{Destinations: newest, at: began}
 	return a.anyDestination(ctx, func(ctx context.Context, dest *destination) error {
 		v := primary.forDestination(a.Config.Archives(), dest.index, primary.primary, primary.at)
 		if v.elsewhere {

@@ -11,7 +11,7 @@ import (
 // because they are updated only after a transaction has been shipped.
 func (r *Primary) publishDelta(txn *walstream.Txn, before walstream.WALPosition) {
 	frame := before.Frame
-	if before.Salt != txn.Place.Salt {
+	if before.Salt != txn.WAL.Salt {
 		frame = 0 // the WAL has restarted, so the previous images are in the database file
 	}
 	r.logPublishError(r.Session.Publisher.PublishDelta(txn, r.Database.PagesAt(frame)))

@@ -134,7 +134,7 @@ func TestMissedCommitsArePulledAsDeltas(t *testing.T) {
 	_, err := s.d.File.Main().WriteAt([]byte("damage"), 4096+2000)
 	testenv.Must(t, err)
 	received := 0
-	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Deltas: true, MayMerge: func(string) bool { return true },
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Deltas: true, MayMerge: func(string) bool { return true },
 		Dial: func(string) pull.Dialer {
 			return func(ctx context.Context) (net.Conn, error) {
 				conn, err := primary.dial()(ctx)

@@ -34,11 +34,11 @@ var errAnnounced = errors.New("a transaction must be pulled")
 // Upstream describes the primary that a follower replicates from during one term. All databases on the
 // follower share it.
 type Upstream struct {
-	Epoch walstream.Epoch
-	Line  state.Timeline
+	Epoch    walstream.Epoch
+	Timeline state.Timeline
 	// Now is a callback that returns the cluster's current timeline, which records the position at which each
-	// epoch starts. The Line field holds the timeline from the start of this term, and lacks databases added
-	// since. Line is used if the callback is nil.
+	// epoch starts. The Timeline field holds the timeline from the start of this term, and lacks databases added
+	// since. Timeline is used if the callback is nil.
 	Now     func() state.Timeline
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node

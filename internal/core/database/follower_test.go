@@ -213,7 +213,7 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 		return func(context.Context) (net.Conn, error) { return nil, away }
 	}
 	other.insertEach(app, 4, 5)
-	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2", Dial: dial, Sources: func() []string { return []string{"n3", "n2"} }})
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Primary: "n2", Dial: dial, Sources: func() []string { return []string{"n3", "n2"} }})
 	repair, err := s.settle(timelineOf(), false)
 	if err != nil || repair {
 		t.Fatalf("repair %v, %v", repair, err)
@@ -241,7 +241,7 @@ func TestGapIsFilledWithoutNeedlessDials(t *testing.T) {
 	other.insertEach(app, 4, 5)
 	var dialed []string
 	sources := []string{"off", "also-off", "n3", "spare", "n2"}
-	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2", Sources: func() []string { return sources },
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Primary: "n2", Sources: func() []string { return sources },
 		Dial: func(id string) pull.Dialer {
 			return func(ctx context.Context) (net.Conn, error) {
 				if dialed = append(dialed, id); id == "off" {
@@ -328,7 +328,7 @@ func TestNothingToPull(t *testing.T) {
 	goal := primary.d.TXLog.Last("app")
 	s.follow(primary, 1, timelineOf(), goal)
 	f := NewFollower(s.d, &Upstream{
-		Epoch: 1, Line: timelineOf(), Primary: "n2", Sources: func() []string { return nil },
+		Epoch: 1, Timeline: timelineOf(), Primary: "n2", Sources: func() []string { return nil },
 		Dial: func(string) pull.Dialer {
 			t.Error("the primary is asked for what it has not")
 			return primary.dial()

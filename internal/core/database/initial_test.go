@@ -127,7 +127,7 @@ func TestFollowerWithInitialFile(t *testing.T) {
 			}
 			ctx, stop := context.WithCancel(t.Context())
 			done := make(chan struct{})
-			f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n1", LookupChecksum: stood,
+			f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Primary: "n1", LookupChecksum: stood,
 				Dial: func(string) pull.Dialer { return primary.dial() }, Sources: func() []string { return []string{"n1"} }})
 			go func() { defer close(done); f.Run(ctx) }()
 			s.until(tt.name, func() bool { return s.status().State == tt.state })

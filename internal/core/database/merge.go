@@ -157,10 +157,10 @@ func (f *Follower) fetchMerged(ctx context.Context, node string, spool *pull.Spo
 		return nil, fmt.Errorf("the page size has changed from %d to %d", q.PageSize, txn.PageSize)
 	case txn.Post.Compare(until) < 0:
 		return nil, fmt.Errorf("%w: it is at %s", errBehind, txn.Post)
-	case !f.Upstream.timeline().OnLine(d.Name, txn.Post):
+	case !f.Upstream.timeline().Contains(d.Name, txn.Post):
 		return nil, fmt.Errorf("%w: it is at %s", errOffTimeline, txn.Post)
 	}
-	txn.Pre, txn.Place = after, pull.MergedPlace()
+	txn.Pre, txn.WAL = after, pull.MergedPlace()
 	return txn, nil
 }
 
@@ -177,7 +177,7 @@ func (d *Database) applyMerged(ctx context.Context, authority walstream.Epoch, t
 // follower also calls finishMerge before it appends to the log.
 func (d *Database) finishMerge(ctx context.Context) error {
 	last, _ := d.TXLog.LastHeader(d.Name)
-	if last.Place != pull.MergedPlace() {
+	if last.WAL != pull.MergedPlace() {
 		return nil
 	}
 	if err := d.Replica().Sync(ctx); err != nil {

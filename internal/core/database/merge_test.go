@@ -68,7 +68,7 @@ func (p *hotPair) follower(mayMerge bool, starts ...walstream.Position) *Followe
 		}}, err
 	}
 	return NewFollower(p.s.d, &Upstream{
-		Epoch: walstream.Epoch(1 + len(starts)), Line: timelineOf(starts...), Primary: "n2",
+		Epoch: walstream.Epoch(1 + len(starts)), Timeline: timelineOf(starts...), Primary: "n2",
 		Dial: func(string) pull.Dialer { return dial }, Sources: func() []string { return []string{"n2"} },
 		MayMerge: func(string) bool { return mayMerge },
 	})

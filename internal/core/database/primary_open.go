@@ -93,7 +93,7 @@ func (r *Primary) enterEpoch(ctx context.Context, written bool) (walstream.Heade
 	d := r.Database
 	last, _ := d.TXLog.LastHeader(d.Name)
 	if !r.Session.Sole() { // A single voter also accepts changes that only a full comparison finds.
-		last.Place = d.AnchoredPlace(last)
+		last.WAL = d.AnchoredWALPosition(last)
 	}
 	if last.Post.Epoch < r.Session.Epoch {
 		return r.openEpoch(ctx, last, written)
@@ -126,7 +126,7 @@ func (r *Primary) liftFence(ctx context.Context, last walstream.Header, written 
 	}
 	// Lifting the fence can restart the WAL. Unexplained pages rule out the full comparison that would follow.
 	if lifted && (!written || d.Unexplained()) {
-		last.Place = place
+		last.WAL = place
 	}
 	if lifted && !written {
 		d.Anchor(last.Post, place)
@@ -185,7 +185,7 @@ func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written 
 		if err != nil {
 			return h, err
 		}
-		h.Place = place
+		h.WAL = place
 	}
 	if err := r.ship(&walstream.Txn{Header: h, Pages: walstream.NoPages}); err != nil {
 		return h, err

@@ -76,7 +76,7 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 		return fmt.Errorf("log transaction of %s: %w", txn.Database, err)
 	}
 	if !r.termEnded.Load() {
-		r.publishDelta(txn, before.Place)
+		r.publishDelta(txn, before.WAL)
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func (t *Upstream) timeline() state.Timeline {
 			return line
 		}
 	}
-	return t.Line
+	return t.Timeline
 }
 
 // unappliable reports whether err means that a transaction cannot be applied to this replica, because the
@@ -109,7 +109,7 @@ func (f *Follower) pullFrom(ctx context.Context, node string, until walstream.Po
 	if !g.until.IsZero() && g.after.Compare(g.until) >= 0 {
 		return nil
 	}
-	return d.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node), f.since(g.after, g.until))
+	return d.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Timeline, f.Upstream.client(node), f.since(g.after, g.until))
 }
 
 // since returns the request for the transactions between two positions.
@@ -164,7 +164,7 @@ func onTimeline(line state.Timeline, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end
 	}
-	return line.OnLine(name, p)
+	return line.Contains(name, p)
 }
 
 // receivePulled appends a pulled transaction to the log and applies it. A large transaction arrives as a stream

@@ -48,7 +48,7 @@ func TestPullFailsIfALoggedCommitCannotBeApplied(t *testing.T) {
 				}
 				return primary.dial()(ctx)
 			}
-			f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2",
+			f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Primary: "n2",
 				Dial: func(string) pull.Dialer { return dial }, Sources: func() []string { return []string{"n2", "n3"} }})
 			if err := f.pull(t.Context(), walstream.Position{}); !errors.Is(err, syscall.ENOSPC) {
 				t.Errorf("pull = %v, want a full disk", err)

@@ -146,7 +146,7 @@ func (f *Follower) seedFromArchive(ctx context.Context, lastResort bool) error {
 //   - It has no commit that a failover discarded.
 //   - It has every commit of this node that no failover discarded.
 func (d *Database) checkSource(line state.Timeline, at walstream.Position) error {
-	if !line.OnLine(d.Name, at) {
+	if !line.Contains(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
 	// Find this node's last commit that no failover has discarded. The replacement database must include that
@@ -436,7 +436,7 @@ func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int
 // rebaseLog durably discards the database's logged transactions, and starts its log at the end of txn.
 func (d *Database) rebaseLog(ctx context.Context, txn *walstream.Txn) error {
 	base := txn.Header
-	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.WALPosition{}
+	base.Kind, base.Pre, base.WAL = walstream.KindBase, walstream.Position{}, walstream.WALPosition{}
 	if err := d.TXLog.Base(&base); err != nil {
 		return fmt.Errorf("start log of %s at %s: %w", d.Name, base.Post, err)
 	}

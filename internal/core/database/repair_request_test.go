@@ -24,7 +24,7 @@ func TestRequestedRepairReportsItsOutcome(t *testing.T) {
 		}
 		return primary.dial()(ctx)
 	}
-	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2",
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Primary: "n2",
 		Dial: func(string) pull.Dialer { return dial }, Sources: func() []string { return []string{"n2"} }})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})

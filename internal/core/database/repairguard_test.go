@@ -65,7 +65,7 @@ func TestArchiveThatIsBehindOrDivergedIsRejected(t *testing.T) {
 	defer stop()
 	last := primary.flush()
 	for want, at := range map[error]walstream.Position{errBehind: primary.at(1), errOffTimeline: dbtest.At(1, last.TXID+1)} {
-		f := NewFollower(s.d, &Upstream{Epoch: 2, Line: timelineOf(last),
+		f := NewFollower(s.d, &Upstream{Epoch: 2, Timeline: timelineOf(last),
 			Archive: func(context.Context, string) (*restore.Point, error) { return &restore.Point{Position: at}, nil }})
 		if err := f.seedFromArchive(t.Context(), true); !errors.Is(err, want) {
 			t.Errorf("seed from %s: got error %v, want %v", at, err, want)
@@ -183,7 +183,7 @@ func TestDivergedTailStaysWhileItCannotBeQuarantined(t *testing.T) {
 }
 
 func TestFollowerIgnoresTheTimelineOfALaterEpoch(t *testing.T) {
-	u := &Upstream{Epoch: 1, Line: timelineOf(), Now: func() state.Timeline { return timelineOf(dbtest.At(1, 1)) }}
+	u := &Upstream{Epoch: 1, Timeline: timelineOf(), Now: func() state.Timeline { return timelineOf(dbtest.At(1, 1)) }}
 	if newest := u.timeline().Newest(); newest != 1 {
 		t.Errorf("the timeline reaches epoch %d", newest)
 	}

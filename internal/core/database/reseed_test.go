@@ -35,7 +35,7 @@ func TestBegunAnewElsewhere(t *testing.T) {
 			next.lead(2)
 			goal := next.d.TXLog.Last("app")
 			f := NewFollower(old.d, &Upstream{
-				Epoch: 2, Line: line, Now: func() state.Timeline { return anew }, Primary: "n2",
+				Epoch: 2, Timeline: line, Now: func() state.Timeline { return anew }, Primary: "n2",
 				Dial: func(string) pull.Dialer { return next.dial() }, Sources: func() []string { return []string{"n2"} },
 			})
 			ctx, cancel := context.WithCancel(t.Context())

@@ -21,7 +21,7 @@ func TestMergeEndsOnTheTimeline(t *testing.T) {
 	shared := primary.flush()
 	app.Insert(4)
 	discarded := primary.flush()
-	f := NewFollower(s.d, &Upstream{Epoch: 2, Line: timelineOf(shared), Dial: func(string) pull.Dialer { return primary.dial() }})
+	f := NewFollower(s.d, &Upstream{Epoch: 2, Timeline: timelineOf(shared), Dial: func(string) pull.Dialer { return primary.dial() }})
 	spool, err := pull.OpenSpool(s.d.spoolPath(), "app")
 	testenv.Must(t, err)
 	defer spool.Close()
@@ -56,7 +56,7 @@ func TestOldPositionIsNotJudgedWithoutThePrimary(t *testing.T) {
 	t.Parallel()
 	s, _ := deposed(t)
 	line := timelineOf(s.at(2), dbtest.At(2, 9))
-	f := NewFollower(s.d, &Upstream{Epoch: 3, Line: state.Timeline{Terms: line.Terms[2:]},
+	f := NewFollower(s.d, &Upstream{Epoch: 3, Timeline: state.Timeline{Terms: line.Terms[2:]},
 		LookupChecksum: func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
 			return walstream.Position{}, errCheck
 		}})

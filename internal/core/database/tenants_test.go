@@ -20,7 +20,7 @@ func TestSeedAvoidsAnArchiveThatCannotHelp(t *testing.T) {
 	dbtest.CreateTable(t, primary.path)
 	primary.lead(1)
 	searches := 0
-	u := &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2",
+	u := &Upstream{Epoch: 1, Timeline: timelineOf(), Primary: "n2",
 		Dial: func(string) pull.Dialer { return primary.dial() }, Sources: func() []string { return []string{"n2"} },
 		Archive: func(context.Context, string) (*restore.Point, error) { searches++; return nil, errors.New("outage") }}
 	// The first database is new. The second finds the archive failing, which spares the third.
@@ -49,7 +49,7 @@ func TestSeedLeavesAnArchiveThatHangs(t *testing.T) {
 func TestQueuedSeedUsesAnUploadThatBecameKnown(t *testing.T) {
 	t.Parallel()
 	asked, searched := 0, false
-	u := &Upstream{Epoch: 1, Line: timelineOf(), Seeds: dbfile.NewLimiter(), Sources: func() []string { return nil },
+	u := &Upstream{Epoch: 1, Timeline: timelineOf(), Seeds: dbfile.NewLimiter(), Sources: func() []string { return nil },
 		Archived: func(string) bool { asked++; return asked > 1 },
 		Archive: func(context.Context, string) (*restore.Point, error) {
 			searched = true

@@ -252,7 +252,7 @@ func (s *testNode) follow(primary *testNode, epoch walstream.Epoch, line state.T
 func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line state.Timeline, do func(*Follower)) {
 	s.t.Helper()
 	f := NewFollower(s.d, &Upstream{
-		Epoch: epoch, Line: line, Primary: "n2",
+		Epoch: epoch, Timeline: line, Primary: "n2",
 		Dial:    func(string) pull.Dialer { return primary.dial() },
 		Sources: func() []string { return []string{"n2"} },
 		LookupChecksum: func(_ context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {

@@ -312,7 +312,7 @@ func TestOutdatedDamageReport(t *testing.T) {
 	dbtest.CreateTable(t, other)
 	dbtest.Run(t, "cp", other, s.path)
 	s.open()
-	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Dial: func(string) pull.Dialer { return primary.dial() },
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Timeline: timelineOf(), Dial: func(string) pull.Dialer { return primary.dial() },
 		Sources: func() []string { return nil }})
 	repaired := f.RequestPageRepair(&dbfile.Report{Damaged: map[uint32]string{2: "page checksum mismatch"}})
 	ctx, cancel := context.WithCancel(t.Context())

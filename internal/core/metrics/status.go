@@ -219,7 +219,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, db := range st.Archive.Databases {
 		c.collectArchive(db, set)
 	}
-	for _, p := range st.Archive.Places {
+	for _, p := range st.Archive.Destinations {
 		c.collectDestination(p, set)
 	}
 	if vote := st.Archive.Vote; vote != nil {

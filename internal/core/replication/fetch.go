@@ -121,7 +121,7 @@ func (o *Peers) AllLack(ctx context.Context, names []string) bool {
 // lostAt reports whether all other hosts confirm that they have no replica of a database, and the given primary has
 // not continued its log. If so, it returns the end of that log.
 func (o *Peers) lostAt(ctx context.Context, name, primary string, epoch uint64) (walstream.Position, bool) {
-	start, ok := o.Cluster.State().Line().Start(name, epoch)
+	start, ok := o.Cluster.State().Timeline().Start(name, epoch)
 	if !ok || start.IsZero() {
 		return start, false
 	}
@@ -176,7 +176,7 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	})
 	err := database.ErrNoSource
 	for _, from := range ids {
-		if err = d.RestoreReplica(ctx, walstream.Epoch(r.Epoch), o.PullDialer(from), o.Cluster.State().Line()); err == nil {
+		if err = d.RestoreReplica(ctx, walstream.Epoch(r.Epoch), o.PullDialer(from), o.Cluster.State().Timeline()); err == nil {
 			d.Logger.Info("fetched a database from the only node that had it", "database", d.Name,
 				"node", o.Cluster.State().Nodes[from].Name)
 			return nil

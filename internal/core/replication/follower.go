@@ -65,7 +65,7 @@ type FollowerSession struct {
 func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	examine func(context.Context, *database.Database)) error {
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {
-		return r.stayFenced(ctx, t.Line)
+		return r.stayFenced(ctx, t.Timeline)
 	}
 	r.Databases.Metrics.CountRoleChange(cluster.RoleFollower)
 	r.fetchFileNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
@@ -74,8 +74,8 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	r.Shared.NoteNewEpoch()
 	near := &proximity{dial: r.PullDialer}
 	l := &FollowerSession{follower: r, workers: map[string]*database.Follower{}, upstream: &database.Upstream{
-		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
-		Now:  func() state.Timeline { return r.Cluster.State().Line() },
+		Epoch: walstream.Epoch(t.Epoch), Timeline: t.Timeline, Primary: t.Primary,
+		Now:  func() state.Timeline { return r.Cluster.State().Timeline() },
 		Dial: r.PullDialer, Sources: func() []string { return near.order(ctx, r.LiveDataPeers(), t.Primary) },
 		MayMerge: r.mayMerge, Deltas: r.Config.Nonvoter,
 		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
@@ -109,7 +109,7 @@ func isArchived(s *state.State, name string) bool {
 	if len(s.Archive[name]) > 0 {
 		return true
 	}
-	start, _ := s.Line().Start(name, s.Began())
+	start, _ := s.Timeline().Start(name, s.Began())
 	return s.Deleted[name].IsZero() && start.Epoch != 0 && uint64(start.Epoch) < s.Began()
 }
 

@@ -73,7 +73,7 @@ func (o *Peers) inventories(ctx context.Context) map[string]quorum.Inventory {
 				return
 			}
 			// A node may not have removed a deleted database yet. Its log says nothing about the next one.
-			line := o.Cluster.State().Line()
+			line := o.Cluster.State().Timeline()
 			maps.DeleteFunc(answer.Inventory.Databases, func(name string, last quorum.LastTxn) bool {
 				return line.IsDeleted(name, state.Position{Epoch: last.Epoch, TXID: last.TXID})
 			})

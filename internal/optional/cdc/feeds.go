@@ -209,7 +209,7 @@ func (f feedSource) Fate(at walstream.Position, asked time.Time) fate.Fate {
 	if d := n.Databases.Known(f.name); d != nil {
 		view.Current = d.Progress.CurrentSince(asked) || d.Progress.State() == api.StatePrimary && n.HoldsLease()
 	}
-	view.Line, view.Has = n.Cluster.State().Line(), n.Shared.TXLog.Last(f.name)
+	view.Timeline, view.Has = n.Cluster.State().Timeline(), n.Shared.TXLog.Last(f.name)
 	return view.Of(at)
 }
 

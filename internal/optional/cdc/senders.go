@@ -230,9 +230,9 @@ func (s senderNode) Offset(p sink.Pair) string {
 
 // SaveOffsets implements [sink.Node].
 func (s senderNode) SaveOffsets(ctx context.Context, places map[sink.Pair]string) error {
-	sent := state.Sent{Epoch: s.epoch, Receivers: s.receivers, Places: map[string]string{}}
+	sent := state.Sent{Epoch: s.epoch, Receivers: s.receivers, Cursors: map[string]string{}}
 	for p, place := range places {
-		sent.Places[state.SentKey(p.Receiver, p.Database)] = place
+		sent.Cursors[state.SentKey(p.Receiver, p.Database)] = place
 	}
 	return s.Cluster.NoteSent(ctx, sent)
 }

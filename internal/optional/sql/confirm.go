@@ -101,7 +101,7 @@ func (s *Service) survived(ctx context.Context, name string, after walstream.TXI
 	defer cancel()
 	err := s.WaitVisible(ctx, name, at)
 	if errors.Is(err, api.ErrCommitLost) {
-		return survivalBefore(s.Cluster.State().Line(), name, after, at), nil
+		return survivalBefore(s.Cluster.State().Timeline(), name, after, at), nil
 	}
 	if errors.Is(err, api.ErrUnconfirmed) {
 		return survivedUnknown, nil

@@ -102,7 +102,7 @@ func (s *Service) owedWrite(name string, local bool) (none walstream.Position) {
 	if at.IsZero() {
 		return none
 	}
-	view := fate.View{Line: s.Cluster.State().Line(), Database: name}
+	view := fate.View{Timeline: s.Cluster.State().Timeline(), Database: name}
 	if d := s.Databases.Known(name); d != nil && local {
 		view.Has, _ = d.Progress.Position()
 	}

@@ -139,7 +139,7 @@ func testBootstrapFromArchive(t *testing.T) {
 	cfg := k.config()
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 	n.waitFor("other", func() bool { return n.metric(`lsnode_database_state{database="other",state="primary"}`) == 1 })
-	dbtest.WantRows(t, cfg.CopyPlace("other", "other.sqlite3"), "5")
+	dbtest.WantRows(t, cfg.ReplicaPath("other", "other.sqlite3"), "5")
 	status := n.get("/v1/status")
 	if !strings.Contains(status, `"cluster":"`+k.cluster+`"`) {
 		t.Errorf("it is not cluster %s: %s", k.cluster, status)

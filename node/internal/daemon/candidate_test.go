@@ -31,7 +31,7 @@ func TestCandidateFailsIfAFetchedCommitCannotBeApplied(t *testing.T) {
 			Position: other.shared.TXLog.Last("app"),
 			From:     []string{primary.node.Load().cluster.Self(), other.cluster.Self()},
 		}
-		err := candidate.fetchTarget(t.Context(), d, epoch, candidate.cluster.State().Line(), target, new(false))
+		err := candidate.fetchTarget(t.Context(), d, epoch, candidate.cluster.State().Timeline(), target, new(false))
 		if !errors.Is(err, apply.ErrUnsettled) {
 			t.Errorf("fetchTarget = %v, want %v", err, apply.ErrUnsettled)
 		}

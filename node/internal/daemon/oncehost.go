@@ -162,7 +162,7 @@ func (h onceHost) Wait(ctx context.Context, db string, pos walstream.Position) e
 	// The task's record tells whether its commits were lost.
 	for {
 		s, changed := h.cluster.State(), h.cluster.Changed()
-		if h.databases.Unregistered(db) || s.Line().IsDeleted(db, pos) {
+		if h.databases.Unregistered(db) || s.Timeline().IsDeleted(db, pos) {
 			return nil
 		}
 		var advanced <-chan struct{}

@@ -49,7 +49,7 @@ func TestRegisteredAgainContinuesLine(t *testing.T) {
 	})
 	term(func(n *Node) { testenv.Must(t, n.registrar.Register(ctx, "app", path)) })
 	term(func(n *Node) {
-		if line := n.cluster.State().Line(); first.IsZero() || !line.OnLine("app", first) {
+		if line := n.cluster.State().Timeline(); first.IsZero() || !line.Contains("app", first) {
 			t.Errorf("%s is not on the line %+v", first, line)
 		}
 	})

@@ -289,7 +289,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			peers = n.cfg.Peers
 			if n.cfg.Expect > 0 {
 				stopRecording := firststart.RecordFailures(n.cluster.Server, &n.cfg)
-				bootstrap, err = n.cluster.Found(ctx, peers, n.cfg.Expect)
+				bootstrap, err = n.cluster.ElectBootstrapper(ctx, peers, n.cfg.Expect)
 				stopRecording()
 				if err == nil && bootstrap {
 					err = n.initial.Expect(n.cfg.Expect)

@@ -83,7 +83,7 @@ func (n *Node) newBarrier(current *role.Session, r cluster.PrimaryTerm) *quorum.
 	b.Await = await
 	b.DataVoters = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
 	b.Replicated = func(db string) bool { return n.cluster.State().IsRegistered(db) }
-	b.Deleted = func(db string, pos walstream.Position) bool { return n.cluster.State().Line().IsDeleted(db, pos) }
+	b.Deleted = func(db string, pos walstream.Position) bool { return n.cluster.State().Timeline().IsDeleted(db, pos) }
 	b.CheckReachable = func(have, voters []string) error { return n.checkEnoughReplicas(r.Silent, have, voters) }
 	return b
 }

@@ -7,7 +7,7 @@ func (n *Node) awaitsVolume() bool {
 	return !n.shared.Volumes.AllMounted() && slices.ContainsFunc(n.cluster.State().Databases, func(name string) bool {
 		path, known := n.registry.Lookup(name)
 		if !known {
-			path = n.cfg.CopyPlace(name, "")
+			path = n.cfg.ReplicaPath(name, "")
 		}
 		return n.shared.Volumes.Check(path) != nil
 	})

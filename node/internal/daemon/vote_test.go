@@ -14,7 +14,7 @@ func TestVoterAcceptsNothingAfterReportingPositions(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		l, h := startLife(t, Config{}, Config{})
 		voter := h[1].node()
-		reported, err := voter.Positions(t.Context(), l.epoch+1, voter.cluster.State().Line())
+		reported, err := voter.Positions(t.Context(), l.epoch+1, voter.cluster.State().Timeline())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestVoterWithDiscardedTailReportsLastSurvivingCommit(t *testing.T) {
 		voter := h[1].node()
 		start := voter.shared.TXLog.Last("app")
 		l.await("the voter logs another commit", func() bool { return voter.shared.TXLog.Last("app") != start })
-		line := voter.cluster.State().Line()
+		line := voter.cluster.State().Timeline()
 		line.Terms = append(slices.Clone(line.Terms), state.Term{Epoch: l.epoch + 1, Start: map[string]state.Position{"app": start}})
 		if got, err := voter.Positions(t.Context(), l.epoch+2, line); err != nil || got["app"] != start {
 			l.fail("reported %v, %v; want %s", got, err, start)

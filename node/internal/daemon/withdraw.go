@@ -29,7 +29,7 @@ func (n *Node) abandoned(ctx context.Context, name string) bool {
 	if logged || synced() || ctx.Err() != nil {
 		return false
 	}
-	if start, ok := s.Line().Start(name, uint64(r.Epoch)); ok && start.IsZero() ||
+	if start, ok := s.Timeline().Start(name, uint64(r.Epoch)); ok && start.IsZero() ||
 		!s.IsRegistered(name) && n.shared.TXLog.Last(name).Epoch == r.Epoch {
 		return true
 	}

@@ -172,7 +172,7 @@ func (h *Coordinator) replicateTail(ctx context.Context, r *role.Session) (behin
 // the empty epoch record.
 func (h *Coordinator) ownCommits(r *role.Session) map[string]walstream.Position {
 	s, ends := h.Cluster.State(), map[string]walstream.Position{}
-	line := s.Line()
+	line := s.Timeline()
 	for _, name := range s.Databases {
 		pos := h.TXLog.Last(name)
 		start, ok := line.Start(name, uint64(pos.Epoch))

@@ -43,7 +43,7 @@ func (h *Coordinator) backlogOf(r *role.Session) *backlog {
 	slices.Sort(b.undrained)
 	// This precedes ownCommits, so that a registration that completes meanwhile cannot hide a database from both.
 	orphans := slices.DeleteFunc(h.Databases.Names(), func(name string) bool { return !h.Strays.Orphaned(name) })
-	quorum, line := majority.Of(len(h.Cluster.Voters())), h.Cluster.State().Line()
+	quorum, line := majority.Of(len(h.Cluster.Voters())), h.Cluster.State().Timeline()
 	b.unreplicated = h.ownCommits(r)
 	maps.DeleteFunc(b.unreplicated, func(name string, end walstream.Position) bool {
 		start, begun := line.Start(name, b.epoch)
@@ -60,7 +60,7 @@ func (h *Coordinator) backlogOf(r *role.Session) *backlog {
 // verdict returns an error if the backlog is still this node's concern. A later primary archives the commits that it
 // has, and status reports the others as quarantined or stranded.
 func (b *backlog) verdict(s *state.State) error {
-	succeeded, line := s.Primary.Epoch > b.epoch, s.Line()
+	succeeded, line := s.Primary.Epoch > b.epoch, s.Timeline()
 	var alone, stranded []string
 	for _, name := range slices.Sorted(maps.Keys(b.unreplicated)) {
 		switch start, _ := line.Start(name, s.Primary.Epoch); {
@@ -68,7 +68,7 @@ func (b *backlog) verdict(s *state.State) error {
 		case !s.IsRegistered(name): // package stray judges the file
 		case succeeded && start.IsZero():
 			stranded = append(stranded, name)
-		case !succeeded, !line.OnLine(name, b.unreplicated[name]):
+		case !succeeded, !line.Contains(name, b.unreplicated[name]):
 			alone = append(alone, name)
 		}
 	}

@@ -112,7 +112,7 @@ func (c *NameChecker) Names() (n Names) {
 	}
 	n.Unconfigured = map[string]string{}
 	for _, name := range cfg.Taken(s.Databases) {
-		fallback := cfg.CopyPlace(name, databases.Registry.File(name))
+		fallback := cfg.ReplicaPath(name, databases.Registry.File(name))
 		path, assigned := databases.Registry.Lookup(name)
 		if !assigned {
 			path = fallback

@@ -60,10 +60,10 @@ const (
 	flagsEnd
 )
 
-// capturedPlace replaces the transaction's location in the primary's WAL, which would add a fifth to a small
+// capturedWALPosition replaces the transaction's location in the primary's WAL, which would add a fifth to a small
 // delta. Followers only use the location to distinguish applications' commits from lsnode's own, which have
 // none. The value matches no file on any host.
-var capturedPlace = walstream.WALPosition{Device: math.MaxInt64, Inode: math.MaxUint64}
+var capturedWALPosition = walstream.WALPosition{Device: math.MaxInt64, Inode: math.MaxUint64}
 
 // entry describes one page of a delta.
 type entry struct {
@@ -76,7 +76,7 @@ func appendHeader(b []byte, h *walstream.Header, entries []entry) []byte {
 	if h.Uncounted {
 		flags |= flagUncounted
 	}
-	if h.Place != (walstream.WALPosition{}) {
+	if h.WAL != (walstream.WALPosition{}) {
 		flags |= flagCaptured
 	}
 	for _, v := range []uint64{
@@ -141,7 +141,7 @@ func readHeader(r *wire.Reader, database string) walstream.Header {
 	flags := r.Uvarint(flagsEnd - 1)
 	h := walstream.Header{Database: database, Kind: walstream.KindPages, Uncounted: flags&flagUncounted != 0}
 	if flags&flagCaptured != 0 {
-		h.Place = capturedPlace
+		h.WAL = capturedWALPosition
 	}
 	h.PageSize, h.PageCount = uint32(r.Uvarint(math.MaxUint32)), uint32(r.Uvarint(math.MaxUint32))
 	h.Time = time.UnixMilli(int64(r.Uvarint(math.MaxUint64))).UTC()

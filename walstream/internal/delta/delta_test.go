@@ -151,14 +151,14 @@ func TestRoundTrip(t *testing.T) {
 func TestHeaderKeepsWhatFollowersCount(t *testing.T) {
 	d := newDatabase(wiretest.Seeded(t), 512, 2)
 	x := d.txn(2, d.shifted(1, 1))
-	x.Uncounted, x.Place, x.Post.Epoch = true, walstream.WALPosition{Inode: 5, Frame: 9}, 8
+	x.Uncounted, x.WAL, x.Post.Epoch = true, walstream.WALPosition{Inode: 5, Frame: 9}, 8
 	got, err := d.rebuild(encode(t, x, d.read))
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Read the header back from its log record, where Uncounted shares a word with the location.
 	logged, err := walstream.Decode(wiretest.Records(t, got)[0])
-	if x.Place = capturedPlace; err != nil || logged.Header != x.Header {
+	if x.WAL = capturedWALPosition; err != nil || logged.Header != x.Header {
 		t.Errorf("logged %+v, %v; want %+v", logged, err, x.Header)
 	}
 }

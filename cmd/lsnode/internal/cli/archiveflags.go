@@ -45,11 +45,11 @@ func nonEmptyURLs(urls []archiveURL) (all []string) {
 	return all
 }
 
-// archiveDestinations returns the status of each store that the archive is written to. If a.Places is empty,
+// archiveDestinations returns the status of each store that the archive is written to. If a.Destinations is empty,
 // there is a single store, and its status is built from the archive's overall status.
 func archiveDestinations(a api.Archive) []api.ArchiveDestination {
-	if len(a.Places) > 0 {
-		return a.Places
+	if len(a.Destinations) > 0 {
+		return a.Destinations
 	}
 	return []api.ArchiveDestination{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases, Retention: a.Retention}}
 }
@@ -135,7 +135,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 		places = slices.DeleteFunc(places, func(p restore.Destination) bool { return slices.Contains(f.silent, p.URL) })
 		in := places
 		if !inspect {
-			in = held.Places(places, name)
+			in = held.Wrap(places, name)
 		}
 		p, err := a.newestLocation(search, in, name, target)
 		if err != nil && inspect {

@@ -249,7 +249,7 @@ archive of app: upload failed; it is?full
 		t.Error(got.out)
 	}
 
-	both := api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: lagging.Archive.Databases, Places: []api.ArchiveDestination{
+	both := api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: lagging.Archive.Databases, Destinations: []api.ArchiveDestination{
 		{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{{Name: "app", Error: "it is full"}}},
 		{URL: "file:///b", State: api.ArchiveOK, Databases: []api.ArchiveDatabase{{Name: "app", TXID: "0000000000000120"}}},
 	}}

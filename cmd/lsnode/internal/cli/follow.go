@@ -40,7 +40,7 @@ func (c *restoreCmd) follow(a *app) error {
 			bar.finish()
 		}
 	}
-	f := livecopy.New(livecopy.Config{Path: c.Out, Places: places, Interval: c.FollowInterval, Progress: shown,
+	f := livecopy.New(livecopy.Config{Path: c.Out, Destinations: places, Interval: c.FollowInterval, Progress: shown,
 		Logger: a.logger()})
 	switch {
 	case c.Promote:
@@ -100,7 +100,7 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 	}
 	places, err := parseDestinations(urls, options)
 	if c.Promote {
-		places = held.Places(places, c.URL)
+		places = held.Wrap(places, c.URL)
 	}
 	for _, p := range places {
 		all = append(all, livecopy.Destination{URL: p.URL, Open: func(ctx context.Context) (*restore.Source, error) {

@@ -17,8 +17,8 @@ type voted struct {
 	Warn func(why error)
 }
 
-// Places returns places unchanged.
-func (voted) Places(places []restore.Destination, _ string) []restore.Destination { return places }
+// Wrap returns places unchanged.
+func (voted) Wrap(places []restore.Destination, _ string) []restore.Destination { return places }
 
 // Holds always returns false. Client-only builds cannot read the commits that an archive stores when it acts as
 // a voter.

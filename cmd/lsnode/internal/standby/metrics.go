@@ -48,7 +48,7 @@ func unixSeconds(t time.Time) float64 {
 
 // destinationErrors returns the errors of the destinations that the replica currently cannot follow.
 func (s *Standby) destinationErrors() (errs []error) {
-	for _, place := range s.follower.Status().Places {
+	for _, place := range s.follower.Status().Destinations {
 		if place.Err != nil {
 			errs = append(errs, place.Err)
 		}

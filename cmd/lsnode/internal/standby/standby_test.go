@@ -20,7 +20,7 @@ import (
 // A standby replicates from the archive without joining the cluster. Its status endpoints must respond even
 // before its replica exists. It must reject cluster operations such as sync, switchover and rollback.
 func TestAnswers(t *testing.T) {
-	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Destination{
+	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Destinations: []livecopy.Destination{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {
 			return restore.NewSource(store.NewMemory(nil), "app"), nil
 		}},
@@ -66,7 +66,7 @@ func TestAnswers(t *testing.T) {
 
 // Run returns an error if no replica exists yet and the archive denies access.
 func TestRunEnds(t *testing.T) {
-	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Destination{
+	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Destinations: []livecopy.Destination{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {
 			return nil, store.ErrDenied
 		}},

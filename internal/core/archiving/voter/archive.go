@@ -29,9 +29,9 @@ type Archive struct {
 	archives       *archiving.Current
 	ready          chan struct{} // closed by Start
 
-	mu    vtime.Mutex
-	store store.Store // nil until opened; guarded by mu
-	place string      // the URL of store; guarded by mu
+	mu          vtime.Mutex
+	store       store.Store // nil until opened; guarded by mu
+	destination string      // the URL of store; guarded by mu
 
 	current atomic.Pointer[termState] // nil unless this node is primary
 }
@@ -72,12 +72,12 @@ func (v *Archive) Start(n archiving.Node, c Cluster, a *archiving.Current) {
 func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if place := v.Place(); v.store == nil || v.place != place {
+	if place := v.Destination(); v.store == nil || v.destination != place {
 		st, err := v.openStore(ctx, 2)
 		if err != nil {
 			return nil, err
 		}
-		v.store, v.place = st, place
+		v.store, v.destination = st, place
 	}
 	return v.store, nil
 }
@@ -97,8 +97,8 @@ func (v *Archive) openStore(ctx context.Context, attempts int) (store.Store, err
 	return a.OpenWith(ctx, a.Config.Archive, opener.Options{Observer: a.CountRequest, Attempts: attempts})
 }
 
-// Place returns the URL of the archive's first destination, or "" while there is none. It implements [cluster.Archive].
-func (v *Archive) Place() string {
+// Destination returns the URL of the archive's first destination, or "" while there is none. It implements [cluster.Archive].
+func (v *Archive) Destination() string {
 	select {
 	case <-v.ready:
 		return v.archives.Load().Config.Archive
@@ -123,7 +123,7 @@ func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
 //   - Every database that has commits is in the archive.
 //   - The store supports conditional writes.
 func (v *Archive) Ready() error {
-	if err := config.MayVote(v.Place()); err != nil {
+	if err := config.MayVote(v.Destination()); err != nil {
 		return err
 	}
 	r := v.Role.Session()

@@ -47,7 +47,7 @@ func newTestVoter(t *testing.T, url string) (*Archive, *testHost) {
 		Archiver: archiver.New(archiver.Config{Log: log, Logger: logger, Policy: archiver.Policy{}.WithDefaults()})})
 	v := New(&config.Config{Archive: url})
 	v.Node, v.Cluster = archiving.Node{Role: h, TXLog: log, Logger: logger}, h
-	v.store, v.place = store.NewMemory(nil), url
+	v.store, v.destination = store.NewMemory(nil), url
 	return v, h
 }
 

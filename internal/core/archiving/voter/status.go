@@ -41,7 +41,7 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Cluster.ArchiveVote().Votes && v.Cluster.State().Nodes[v.Cluster.Self()].Nonvoter && archivingState(a) != api.ArchiveFailing {
 		return &api.ArchiveVote{State: api.VoteReady}
 	}
-	if v.Place() == "" {
+	if v.Destination() == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
@@ -66,7 +66,7 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 		s.State = api.VoteUnneeded
 	case vote.Wanted:
 		s.State = api.VoteWaiting
-	case able == 2 && !witness && config.MayVote(v.Place()) == nil:
+	case able == 2 && !witness && config.MayVote(v.Destination()) == nil:
 		s.State = api.VotePossible
 	default:
 		return nil
@@ -100,8 +100,8 @@ const unreachableAfter = 5 * time.Second
 // archivingState returns the health of the first archive destination, the only one that a two-host cluster uses
 // as its tiebreaker.
 func archivingState(a api.Archive) api.ArchiveState {
-	if len(a.Places) > 0 {
-		return a.Places[0].State
+	if len(a.Destinations) > 0 {
+		return a.Destinations[0].State
 	}
 	return a.State
 }

@@ -128,7 +128,7 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 		// decrypt the commits in the archive voter. Protect the secret with the archive's encryption, if any is
 		// configured.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
-			st, err := h.archives.Load().OpenStore(ctx, h.Place())
+			st, err := h.archives.Load().OpenStore(ctx, h.Destination())
 			if err != nil {
 				return err
 			}
@@ -154,7 +154,7 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 		return old
 	}
 	// The commits of a deleted database are needed for no quorum, and must not outlast it in the archive.
-	held, line := maps.Clone(h.currentBuilder().Held(old)), v.Cluster.State().Line()
+	held, line := maps.Clone(h.currentBuilder().Held(old)), v.Cluster.State().Timeline()
 	maps.DeleteFunc(held, func(db string, t archivevoter.Tail) bool { return line.IsDeleted(db, t.End()) })
 	return held
 }

@@ -29,12 +29,12 @@ type Restorer struct {
 	Warn func(error)
 }
 
-// The Places method wraps each of the given archive destinations with [Restorer.Open], and returns them in a
+// The Wrap method wraps each of the given archive destinations with [Restorer.Open], and returns them in a
 // new slice.
 //
 // A two-host cluster can store its latest commits in the archive voter, before they are archived. A restore
 // from the wrapped destinations includes those commits.
-func (r Restorer) Places(places []restore.Destination, db string) []restore.Destination {
+func (r Restorer) Wrap(places []restore.Destination, db string) []restore.Destination {
 	places = slices.Clone(places)
 	for i, p := range places {
 		places[i].Open = func(ctx context.Context) (store.Store, error) {

@@ -142,7 +142,7 @@ func (l *lonePrimary) commit(to walstream.TXID) {
 func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (warned []string) {
 	l.t.Helper()
 	r := Restorer{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
-	places := r.Places([]restore.Destination{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}, "app")
+	places := r.Wrap([]restore.Destination{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}, "app")
 	point, _, err := restore.Search{Timeout: time.Minute}.Newest(l.t.Context(), places, "app", target)
 	if err != nil {
 		l.t.Fatal(err)

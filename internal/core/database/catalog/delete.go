@@ -150,7 +150,7 @@ func (s *Set) purge(ctx context.Context, name string, entries []quarantine.Entry
 	s.mu.Lock()
 	delete(s.fencedAt, name)
 	s.mu.Unlock()
-	line, last := now.Line(), s.Shared.TXLog.Last(name)
+	line, last := now.Timeline(), s.Shared.TXLog.Last(name)
 	p.End, p.reused, p.follows = now.Deleted[name], now.IsRegistered(name), !last.IsZero() && !line.IsDeleted(name, last)
 	for _, e := range entries {
 		// An entry without a position holds a file that never was part of the next database either.
@@ -165,7 +165,7 @@ func (s *Set) purge(ctx context.Context, name string, entries []quarantine.Entry
 	}
 	path, placed := s.Registry.Lookup(name)
 	if !placed {
-		path = s.Config.CopyPlace(name, "")
+		path = s.Config.ReplicaPath(name, "")
 		// A new host gets here for every name that was ever deleted, and Delete would list the directory each time.
 		if last.IsZero() && !exists(path) && !exists(s.Config.StateDir(name)) {
 			s.disowned.Delete(name)

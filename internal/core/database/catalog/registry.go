@@ -97,7 +97,7 @@ func Open(cfg config.Config, file func(name string) string) (*Registry, error) {
 	r := &Registry{
 		file:        filepath.Join(cfg.DataDir, "databases.json"),
 		File:        file,
-		replicaPath: cfg.CopyPlace,
+		replicaPath: cfg.ReplicaPath,
 		watched:     cfg.DBDir,
 		nested:      cfg.DBDirNested,
 		flags:       map[string]string{},

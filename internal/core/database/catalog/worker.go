@@ -32,9 +32,9 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	var used, idle []string
 	for _, name := range names {
 		// A database counts as in use if its last log record is a recent commit by an application. Such a
-		// record contains pages and has a location in the WAL, h.Place. Records that lsnode creates itself, for
+		// record contains pages and has a location in the WAL, h.WAL. Records that lsnode creates itself, for
 		// example to start an epoch, fail this test.
-		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.WALPosition{}) && now.Sub(h.Time) < inUse {
+		if h, _ := last(name); h.Kind == walstream.KindPages && h.WAL != (walstream.WALPosition{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
 			idle = append(idle, name)

@@ -20,13 +20,13 @@ type walAnchor struct{ point atomic.Pointer[anchorPoint] }
 
 type anchorPoint struct {
 	position walstream.Position
-	place    walstream.WALPosition
+	wal      walstream.WALPosition
 }
 
 // at returns the location of the given position, if that is the anchored one.
 func (a *walAnchor) at(position walstream.Position) (walstream.WALPosition, bool) {
 	if p := a.point.Load(); p != nil && p.position == position {
-		return p.place, true
+		return p.wal, true
 	}
 	return walstream.WALPosition{}, false
 }
@@ -36,31 +36,31 @@ func (d *Database) Anchor(position walstream.Position, place walstream.WALPositi
 	d.inspect.anchor.point.Store(&anchorPoint{position, place})
 }
 
-// AnchoredPlace returns the WAL location that [Database.Anchor] has recorded for a log record, or else the logged one.
-func (d *Database) AnchoredPlace(last walstream.Header) walstream.WALPosition {
+// AnchoredWALPosition returns the WAL location that [Database.Anchor] has recorded for a log record, or else the logged one.
+func (d *Database) AnchoredWALPosition(last walstream.Header) walstream.WALPosition {
 	if place, ok := d.inspect.anchor.at(last.Post); ok {
 		return place
 	}
-	return last.Place
+	return last.WAL
 }
 
 // anchorAtFence anchors the end of the log if the fence mark has started a new WAL, as in a database that has been idle
 // since its adoption. The caller has captured all commits and then written the mark.
 func (d *Database) anchorAtFence(end walstream.Position) {
 	if h, ok := d.File.Index().Header(); ok && h.MaxFrame == 1 {
-		d.Anchor(end, d.File.Place(h.Salt, h.MaxFrame, h.Cksum))
+		d.Anchor(end, d.File.WALPosition(h.Salt, h.MaxFrame, h.Cksum))
 	}
 }
 
-// capturedPlace returns the WAL location after which commits are missing from the log, whose newest record is last.
+// capturedWALPosition returns the WAL location after which commits are missing from the log, whose newest record is last.
 //
 // It ignores the anchor if another process has written the main file. Such a file is read in full anyway. If it had
 // passed a spot check first, its changes would count as damage, and be overwritten without a copy in the quarantine.
-func (in *inspector) capturedPlace(ctx context.Context, last walstream.Header) (walstream.WALPosition, error) {
+func (in *inspector) capturedWALPosition(ctx context.Context, last walstream.Header) (walstream.WALPosition, error) {
 	if place, ok := in.anchor.at(last.Post); ok {
 		if touched, err := in.file.StillTouched(); err == nil && !touched {
 			return place, nil
 		}
 	}
-	return in.currentPlace(ctx, last)
+	return in.currentWALPosition(ctx, last)
 }

@@ -66,7 +66,7 @@ func (d *Database) captureLags(c *capture.Capture) bool {
 		return false
 	}
 	end, ok := d.File.Index().Header() // invalid while a writer commits, which must not count as catching up
-	shipped := c.Place()
+	shipped := c.WALPosition()
 	return !ok || end.MaxFrame > 0 && (end.MaxFrame != shipped.Frame || end.Salt != shipped.Salt)
 }
 

@@ -54,8 +54,8 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	h := walstream.Header{
 		Database: d.Name, Kind: walstream.KindBase, Time: d.History.Now(),
 		PageSize: d.File.PageSize(), PageCount: snapshot.PageCount(),
-		Post:  walstream.Position{Epoch: epoch, TXID: first, Checksum: update.Checksum()},
-		Place: d.File.Place(end.Salt, end.MaxFrame, end.Cksum),
+		Post: walstream.Position{Epoch: epoch, TXID: first, Checksum: update.Checksum()},
+		WAL:  d.File.WALPosition(end.Salt, end.MaxFrame, end.Cksum),
 	}
 	update.Commit(h.Post)
 	d.Unsynced.Add(d.Name)
@@ -98,7 +98,7 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.WALPosition, error) {
 	if err != nil {
 		return walstream.WALPosition{}, err
 	}
-	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
+	return d.File.WALPosition(header.Salt, header.MaxFrame, header.Cksum), nil
 }
 
 // PrimarySink receives the primary's commits. Its wrappers embed this interface, so none can hide a method.
@@ -132,7 +132,7 @@ func (d *Database) LogAccepted(ctx context.Context, w CaptureOptions, last walst
 	if w.Sole || !d.replica.Fenced() || known && finding != reconcile.Unlogged && finding != reconcile.Unexplained {
 		return last, nil
 	}
-	if last.Place, err = d.WALEnd(ctx); err != nil || finding == reconcile.Unexplained {
+	if last.WAL, err = d.WALEnd(ctx); err != nil || finding == reconcile.Unexplained {
 		return last, err
 	}
 	if !known {
@@ -182,7 +182,7 @@ func (d *Database) Unexplained() bool { return d.state.get().Finding == reconcil
 //   - Otherwise, Resume replicates the changed pages too.
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	// After an error the location stays as it is, and all pages are compared below.
-	last.Place, _ = d.inspect.currentPlace(ctx, last)
+	last.WAL, _ = d.inspect.currentWALPosition(ctx, last)
 	c, err := d.newCapture(ctx, w, last)
 	if err != nil {
 		return nil, err
@@ -267,7 +267,7 @@ func (d *Database) newCapture(ctx context.Context, w CaptureOptions, last walstr
 			reclaimed: d.SoleWAL.justReclaimed()}
 	}
 	return capture.New(capture.Config{
-		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
+		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, WAL: last.WAL,
 		Table: d.Table, Sink: sink, Logger: d.Logger, Watcher: d.Watcher, Later: coalesce.Later,
 		OnActivity: func() { d.Nominees.Add(d.Name) }, OnUnsealed: onUnsealed,
 		OnScan:      func(s *sqlitedb.Snapshot) { d.Pacer.watchScan(ctx, s, pacesRescan(w.Sole, last)) },

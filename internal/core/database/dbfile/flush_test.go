@@ -20,7 +20,7 @@ func (discardSink) Ship(context.Context, *walstream.Txn) error { return nil }
 
 // attachCapture gives the database a capture that reads the WAL only when it is flushed.
 func (w *loggedWAL) attachCapture() *capture.Capture {
-	c, err := capture.New(capture.Config{DB: w.File, Name: w.Name, Epoch: 1, Start: w.last.Post, Place: w.last.Place,
+	c, err := capture.New(capture.Config{DB: w.File, Name: w.Name, Epoch: 1, Start: w.last.Post, WAL: w.last.WAL,
 		Table: w.Table, Sink: discardSink{}, Logger: w.Logger})
 	testenv.Must(w.t, err)
 	_, err = c.Rebase(w.t.Context())

@@ -58,7 +58,7 @@ func (l *History) lostCommits(from, last walstream.Position) uint64 {
 
 // countLost counts the application's commits in the transaction log between two positions. It skips lsnode's
 // own commits, which only change the schema version (see [Database.RenewSchema]). Those do not come from the
-// WAL, so their Place field is empty.
+// WAL, so their WAL field is empty.
 //
 // The count is inexact if the log is unreadable, or if one log entry may stand for several commits.
 func (l *History) countLost(from, last walstream.Position) (count uint64, exact bool) {
@@ -72,7 +72,7 @@ func (l *History) countLost(from, last walstream.Position) (count uint64, exact 
 			return count, false
 		}
 		exact = exact && !txn.Uncounted
-		if txn.Kind == walstream.KindPages && txn.Place == (walstream.WALPosition{}) {
+		if txn.Kind == walstream.KindPages && txn.WAL == (walstream.WALPosition{}) {
 			count--
 		}
 	}
@@ -115,7 +115,7 @@ func (l *History) loggedHeader() (h sqlitefile.DBHeader, err error) {
 // the recovery. Capture ends a transaction before the first that lacks checksums. file has the present page checksums.
 func (l *History) endsAtLoggedCommit(h sqlitefile.IndexHeader, file *pagesum.Table) bool {
 	for txn, err := range l.node.TXLog.Since(l.name, l.node.TXLog.First(l.name)) {
-		if err != nil || txn.Place.Salt != h.Salt || txn.Place.Frame != h.MaxFrame {
+		if err != nil || txn.WAL.Salt != h.Salt || txn.WAL.Frame != h.MaxFrame {
 			continue
 		}
 		// An earlier repair may have changed the frame's checksum since it was logged, so the pages count too.
@@ -123,7 +123,7 @@ func (l *History) endsAtLoggedCommit(h sqlitefile.IndexHeader, file *pagesum.Tab
 		for page, err := range txn.Pages {
 			same = same && err == nil && pagesum.Page(page.No, page.Data) == file.Get(page.No)
 		}
-		if same || txn.Place.FrameCk == h.Cksum {
+		if same || txn.WAL.FrameCk == h.Cksum {
 			return true
 		}
 	}

@@ -48,7 +48,7 @@ func (m unsealedMarker) isSet() bool {
 // it returns true, and the file overrides the log as usual. last is the header of the log's newest record.
 func (d *Database) restoreLostTail(ctx context.Context, last walstream.Header) (lost bool, err error) {
 	h, ok := d.File.Index().Header()
-	if !ok || h.Salt != last.Place.Salt || h.MaxFrame >= last.Place.Frame {
+	if !ok || h.Salt != last.WAL.Salt || h.MaxFrame >= last.WAL.Frame {
 		return false, nil
 	}
 	lock, err := d.File.LockWrite(ctx)
@@ -59,7 +59,7 @@ func (d *Database) restoreLostTail(ctx context.Context, last walstream.Header) (
 	if now, _ := d.File.Index().Header(); now != h || d.inspect.tableAt(last.Post) == nil || d.replica.Record().Odd {
 		return true, nil
 	}
-	tail, sums := d.inspect.readLostTail(h, last.Place)
+	tail, sums := d.inspect.readLostTail(h, last.WAL)
 	if tail == nil {
 		return true, nil
 	}

@@ -187,7 +187,7 @@ func (r walRecovery) onlyWALChanged(ctx context.Context, before sqlitedb.Written
 	}
 	d.File.StandStill()
 	last, _ := d.TXLog.LastHeader(d.Name)
-	wrong, err := capture.Below(ctx, d.File, last.Place.Frame, d.Table, math.MaxUint32)
+	wrong, err := capture.Below(ctx, d.File, last.WAL.Frame, d.Table, math.MaxUint32)
 	return err == nil && len(wrong) == 0
 }
 

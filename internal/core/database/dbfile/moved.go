@@ -20,10 +20,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// currentPlace returns the WAL location of the last logged commit. If the open file is a copy of the one from which
+// currentWALPosition returns the WAL location of the last logged commit. If the open file is a copy of the one from which
 // that commit was read, and has a copy of its WAL, the result refers to the open file.
-func (in *inspector) currentPlace(ctx context.Context, last walstream.Header) (walstream.WALPosition, error) {
-	p, table := last.Place, in.tableAt(last.Post)
+func (in *inspector) currentWALPosition(ctx context.Context, last walstream.Header) (walstream.WALPosition, error) {
+	p, table := last.WAL, in.tableAt(last.Post)
 	was := sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	if table == nil || was.SameFile(in.file.Identity()) {
 		return p, nil
@@ -41,7 +41,7 @@ func (in *inspector) currentPlace(ctx context.Context, last walstream.Header) (w
 			return p, err
 		}
 	}
-	return in.file.Place(p.Salt, p.Frame, p.FrameCk), nil
+	return in.file.WALPosition(p.Salt, p.Frame, p.FrameCk), nil
 }
 
 // hasWALOf reports whether the open WAL is the one to which p refers, or a copy of it.
@@ -107,19 +107,19 @@ func fencedChecksum(ctx context.Context, file *sqlitedb.DB) (walstream.Checksum,
 // strayWAL reports whether the open WAL is left over from a file that the open database file has replaced.
 func (in *inspector) strayWAL(ctx context.Context) (bool, error) {
 	last, _ := in.log.LastHeader(in.name)
-	same, err := in.hasWALOf(ctx, last.Place)
+	same, err := in.hasWALOf(ctx, last.WAL)
 	if err != nil {
 		return false, err
 	}
-	if !same || last.Place.Inode == in.file.Identity().Inode {
+	if !same || last.WAL.Inode == in.file.Identity().Inode {
 		return sqlitefile.Stray(in.file.Files())
 	}
-	place, err := in.currentPlace(ctx, last)
+	place, err := in.currentWALPosition(ctx, last)
 	if _, disk := errors.AsType[syscall.Errno](err); disk || ctx.Err() != nil {
 		return false, errors.Join(err, ctx.Err())
 	}
 	// Any other error shows that the two files do not form a database.
-	return place == last.Place, nil
+	return place == last.WAL, nil
 }
 
 // walLogged reports whether the newest image of each page in the WAL is known to equal the logged one.

@@ -49,8 +49,8 @@ type observation struct {
 //
 // observe has no side effects. If it needs the database opened or locked, it says so in the result.
 func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation, err error) {
-	s = observation{last: d.TXLog.Last(d.Name), cut: d.LastOnTimeline(q.line), exact: true}
-	s.takeover, _ = q.line.BranchPoint(d.Name, s.last.Epoch)
+	s = observation{last: d.TXLog.Last(d.Name), cut: d.LastOnTimeline(q.timeline), exact: true}
+	s.takeover, _ = q.timeline.BranchPoint(d.Name, s.last.Epoch)
 	s.Quiescent, s.Readable, s.Promoting, s.DivergedTail = true, !q.unreadable, q.alone != nil, s.cut != s.last
 	health, _ := d.health()
 	switch open := d.IsOpen(); {
@@ -144,7 +144,7 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 		return nil
 	}
 	table := d.inspect.tableAt(s.last)
-	place, err := d.inspect.capturedPlace(ctx, last)
+	place, err := d.inspect.capturedWALPosition(ctx, last)
 	if err != nil {
 		return err
 	}

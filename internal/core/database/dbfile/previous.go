@@ -53,8 +53,8 @@ func (s savingSink) NeedsPreviousPages() bool {
 func (s savingSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if s.KeepsPreviousPages() {
 		d, frame := s.d, uint32(0) // after a restart of the WAL, the previous images are in the database file
-		if c := d.Capture.capture.Load(); c != nil && c.Place().Salt == txn.Place.Salt {
-			frame = c.Place().Frame
+		if c := d.Capture.capture.Load(); c != nil && c.WALPosition().Salt == txn.WAL.Salt {
+			frame = c.WALPosition().Frame
 		}
 		if err := d.longReads.Save(txn, d.Table, d.PagesAt(frame)); err != nil {
 			return err

@@ -178,8 +178,8 @@ func (f *relinkedFile) checkNotOverwritten(ctx context.Context, header sqlitefil
 	if table == nil {
 		return errFormerOverwritten
 	}
-	if last.Place.Salt == header.Salt {
-		logged = last.Place.Frame
+	if last.WAL.Salt == header.Salt {
+		logged = last.WAL.Frame
 	}
 	d.File.StandStill()
 	if wrong, err := capture.Below(ctx, d.File, logged, table, tamperCheckPages); err != nil || len(wrong) > 0 {

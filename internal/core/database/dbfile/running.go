@@ -107,7 +107,7 @@ func (r *RunningCapture) Behind() bool {
 		return false
 	}
 	h, ok := r.db.Index().Header()
-	return !ok || c.Place() != r.db.Place(h.Salt, h.MaxFrame, h.Cksum)
+	return !ok || c.WALPosition() != r.db.WALPosition(h.Salt, h.MaxFrame, h.Cksum)
 }
 
 // CatchUp waits until the commits that readers have seen so far are shipped, for at most a second. While capture is

@@ -54,7 +54,7 @@ func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last 
 	update := d.Table.Begin(count, nil)
 	update.Set(1, pagesum.Page(1, page1))
 	h := last
-	h.Kind, h.Time, h.PageCount, h.Pre, h.Place = walstream.KindPages, d.History.Now(), count, last.Post, walstream.WALPosition{}
+	h.Kind, h.Time, h.PageCount, h.Pre, h.WAL = walstream.KindPages, d.History.Now(), count, last.Post, walstream.WALPosition{}
 	h.Uncounted = false
 	h.Post = walstream.Position{Epoch: epoch, TXID: last.Post.TXID + 1, Checksum: update.Checksum()}
 	txn := &walstream.Txn{Header: h,

@@ -83,7 +83,7 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 // The argument is the file's checksum. If an earlier commit produced the same checksum, the file has reverted
 // to that commit.
 func (s soleSink) describe(sum walstream.Checksum) (api.Code, string) {
-	d, place := s.d, s.last.Place
+	d, place := s.d, s.last.WAL
 	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() && sum != s.last.Post.Checksum && !s.reclaimed {
 		return api.CodeCommitsLost, fmt.Sprintf("the file went back to transaction %d", uint64(at.TXID))
 	}

@@ -15,7 +15,7 @@ import (
 // settleRequest holds the parameters and state of one attempt to turn a database file into a consistent,
 // read-only replica (see [Database.Settle]).
 type settleRequest struct {
-	line state.Timeline
+	timeline state.Timeline
 	// The alone callback reports whether this node has the only reachable replica. If so, the node may, as a
 	// last resort, accept file changes that it cannot prove to be application commits. The callback is nil
 	// unless the node is ready to become primary.
@@ -35,7 +35,7 @@ type settleRequest struct {
 // A true result tells the caller to repair the file page by page. If there is no usable file, the error wraps
 // [ErrAbsent].
 func (d *Database) Settle(ctx context.Context, line state.Timeline) (repair bool, err error) {
-	return d.settle(ctx, settleRequest{line: line})
+	return d.settle(ctx, settleRequest{timeline: line})
 }
 
 // SettleCandidate is [Database.Settle] for a node that is about to become primary. The limit bounds the wait
@@ -49,7 +49,7 @@ func (d *Database) Settle(ctx context.Context, line state.Timeline) (repair bool
 // the quarantine directory, even if they can be verified.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Timeline, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
-	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
+	return d.settle(ctx, settleRequest{timeline: line, limit: limit, alone: alone})
 }
 
 // maxSteps limits the attempts to make a database file read-only, or to make it match the transaction log. The

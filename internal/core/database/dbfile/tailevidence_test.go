@@ -33,7 +33,7 @@ func newLoggedWAL(t *testing.T) *loggedWAL {
 		h, update, pre := s.Header(), found.Update(), w.last.Post
 		w.last = walstream.Header{Database: w.Name, Kind: walstream.KindPages, PageSize: h.PageSize, PageCount: h.PageCount,
 			Pre: pre, Post: walstream.Position{Epoch: 1, TXID: pre.TXID + 1, Checksum: update.Checksum()},
-			Place: w.File.Place(h.Salt, h.MaxFrame, h.Cksum)}
+			WAL: w.File.WALPosition(h.Salt, h.MaxFrame, h.Cksum)}
 		update.Commit(w.last.Post)
 		testenv.Must(t, errors.Join(w.TXLog.Append(&walstream.Txn{Header: w.last, Pages: s.Pages(2)}, nil), s.Close()))
 	}
@@ -73,7 +73,7 @@ func TestLostTailIsRestoredOnlyIfTheLogProvesIt(t *testing.T) {
 		"all frames dropped":     {func(w *loggedWAL) { w.crash(1, 3) }, "1 2 3", false},
 		"unlogged, checkpointed": {func(w *loggedWAL) { w.exec(twoFrames + "PRAGMA wal_checkpoint"); w.crash(2) }, "1 2 3 4", false},
 		"unlogged, torn":         {func(w *loggedWAL) { w.exec(twoFrames); w.damage(w.File.Wal(), frame(5)+content); w.crash(2) }, "1 2 3", false},
-		"another WAL":            {func(w *loggedWAL) { w.crash(2); w.last.Place.Salt[0]++ }, "1", false},
+		"another WAL":            {func(w *loggedWAL) { w.crash(2); w.last.WAL.Salt[0]++ }, "1", false},
 		"frame of another WAL":   {func(w *loggedWAL) { w.crash(2); w.damage(w.File.Wal(), frame(3)+salt) }, "1", true},
 		"wrong checksum":         {func(w *loggedWAL) { w.damage(w.File.Wal(), frame(2)+checksum); w.crash() }, "1", true},
 		"damaged frame":          {func(w *loggedWAL) { w.crash(2); w.damage(w.File.Wal(), frame(3)+content) }, "1", true},

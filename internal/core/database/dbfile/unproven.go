@@ -42,7 +42,7 @@ func (d *Database) observeUnproven(ctx context.Context, s *observation, record a
 	} else {
 		id := d.File.Identity()
 		s.HadFullLog = record.Ended && record.Position == s.last ||
-			last.Place.BootID == id.BootID && last.Place.Device == id.Device && last.Place.Inode == id.Inode
+			last.WAL.BootID == id.BootID && last.WAL.Device == id.Device && last.WAL.Inode == id.Inode
 		// Without a stamp, the header alone cannot tell this database from another one.
 		if s.HadFullLog && s.mostlyLogged {
 			s.CountersPlausible, err = d.History.countersPlausible(now)

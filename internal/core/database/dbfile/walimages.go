@@ -11,8 +11,8 @@ import (
 
 // loggedFrames returns how many frames of the WAL that h describes are logged.
 func (in *inspector) loggedFrames(h sqlitefile.IndexHeader) uint32 {
-	if last, _ := in.log.LastHeader(in.name); last.Place.Salt == h.Salt {
-		return last.Place.Frame
+	if last, _ := in.log.LastHeader(in.name); last.WAL.Salt == h.Salt {
+		return last.WAL.Frame
 	}
 	return 0
 }

@@ -26,7 +26,7 @@ const (
 
 // View is a node's knowledge of one database.
 type View struct {
-	Line     state.Timeline
+	Timeline state.Timeline
 	Database string
 	Has      walstream.Position // the last commit that the node has
 	// Current means that Has includes every commit that was made before the client's request.
@@ -37,11 +37,11 @@ type View struct {
 
 // Of returns the fate of the commit at a position.
 func (v View) Of(at walstream.Position) Fate {
-	discarded := uint64(at.Epoch) <= v.Line.Newest() && !v.Line.OnLine(v.Database, at)
+	discarded := uint64(at.Epoch) <= v.Timeline.Newest() && !v.Timeline.Contains(v.Database, at)
 	switch {
-	case v.Line.IsDeleted(v.Database, at):
+	case v.Timeline.IsDeleted(v.Database, at):
 		return Lost
-	case discarded && v.precedesLine(at):
+	case discarded && v.precedesTimeline(at):
 		return Forgotten
 	case discarded:
 		return Lost
@@ -53,10 +53,10 @@ func (v View) Of(at walstream.Position) Fate {
 	return Pending
 }
 
-// precedesLine reports whether the timeline was trimmed, and the position is from before its oldest epoch.
-func (v View) precedesLine(at walstream.Position) bool {
-	segments := v.Line.Segments(v.Database)
+// precedesTimeline reports whether the timeline was trimmed, and the position is from before its oldest epoch.
+func (v View) precedesTimeline(at walstream.Position) bool {
+	segments := v.Timeline.Segments(v.Database)
 	oldest := segments[len(segments)-1].Epoch // without segments, no position is discarded
-	_, complete := v.Line.Start(v.Database, uint64(oldest))
+	_, complete := v.Timeline.Start(v.Database, uint64(oldest))
 	return !complete && at.Epoch < oldest
 }

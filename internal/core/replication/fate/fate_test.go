@@ -39,7 +39,7 @@ func TestFate(t *testing.T) {
 		"before a trimmed timeline":         {trimmed, false, at(1, 10), Forgotten},
 		"lost within a trimmed timeline":    {trimmed, false, at(2, 21), Lost},
 	} {
-		if got := (View{Line: tt.line, Database: "app", Has: at(4, 25), Current: tt.current}).Of(tt.commit); got != tt.want {
+		if got := (View{Timeline: tt.line, Database: "app", Has: at(4, 25), Current: tt.current}).Of(tt.commit); got != tt.want {
 			t.Errorf("%s: got %d, want %d", name, got, tt.want)
 		}
 	}

@@ -83,7 +83,7 @@ func (f *Files) configured(name string) (*database.Database, error) {
 
 // report describes this host's existing file for the requested database.
 func (f *Files) report(ctx context.Context, r request) (own report, err error) {
-	if last := f.Shared.TXLog.Last(r.Database); !last.IsZero() && !f.Cluster.State().Line().IsDeleted(r.Database, last) {
+	if last := f.Shared.TXLog.Last(r.Database); !last.IsZero() && !f.Cluster.State().Timeline().IsDeleted(r.Database, last) {
 		return report{Logged: true}, nil
 	}
 	d, err := f.configured(r.Database)

@@ -75,7 +75,7 @@ func (r *Roles) WaitVisible(ctx context.Context, name string, pos walstream.Posi
 	for {
 		state := r.Cluster.Changed()
 		visible, advanced := d.Progress.Position()
-		switch (fate.View{Line: r.Cluster.State().Line(), Database: name, Has: visible}).Of(pos) {
+		switch (fate.View{Timeline: r.Cluster.State().Timeline(), Database: name, Has: visible}).Of(pos) {
 		case fate.Kept:
 			return nil
 		case fate.Lost:
@@ -94,7 +94,7 @@ func (r *Roles) WaitVisible(ctx context.Context, name string, pos walstream.Posi
 
 // unheardOf reports whether this node lacks the database or the epoch of a position.
 func (r *Roles) unheardOf(name string, pos walstream.Position) bool {
-	return r.Databases.Known(name) == nil || uint64(pos.Epoch) > r.Cluster.State().Line().Newest()
+	return r.Databases.Known(name) == nil || uint64(pos.Epoch) > r.Cluster.State().Timeline().Newest()
 }
 
 // awaitDenial returns the reason why a position that this node has not heard of will never arrive. Only the primary can

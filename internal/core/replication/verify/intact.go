@@ -27,7 +27,7 @@ func (v *Verifier) findIntact(ctx context.Context, d *database.Database) walstre
 		spans = append(spans, peer.Intact...)
 	}
 	now, _ := d.Progress.Position()
-	spans = onTimeline(record.Refuting(spans), fate.View{Line: v.Cluster.State().Line(), Database: d.Name, Has: now})
+	spans = onTimeline(record.Refuting(spans), fate.View{Timeline: v.Cluster.State().Timeline(), Database: d.Name, Has: now})
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	return newestRestorable(spans, record.Restore, func(txid walstream.TXID) (walstream.Position, error) {

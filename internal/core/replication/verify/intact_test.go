@@ -24,7 +24,7 @@ func TestPassesOnLostCommitsDoNotCount(t *testing.T) {
 	line := state.Timeline{Terms: []state.Term{{Epoch: 1}, {Epoch: 2, Start: map[string]state.Position{"app": position(1, 10)}}}}
 	lostStart := structure.Span{From: position(1, 11), To: position(2, 15)}
 	got := onTimeline([]structure.Span{span(1, 2, 5), span(1, 8, 12), lostStart, span(2, 16, 99)},
-		fate.View{Line: line, Database: "app", Has: position(2, 20)})
+		fate.View{Timeline: line, Database: "app", Has: position(2, 20)})
 	if want := []structure.Span{span(2, 15, 15), span(1, 2, 5)}; !slices.Equal(got, want) {
 		t.Errorf("onTimeline() = %v, want %v", got, want)
 	}

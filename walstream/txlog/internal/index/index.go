@@ -44,12 +44,12 @@ type State struct {
 	Last  walstream.Header
 	End   format.Location   // end of the last frame that changed the database's log
 	Voids []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
-	// Line is a counter that increases whenever the database's history is rewritten: when its log is rewound,
+	// Rewrites is a counter that increases whenever the database's history is rewritten: when its log is rewound,
 	// removed or reset to a new starting position. A reader compares it with an earlier value to detect that
 	// transactions were discarded while it was reading.
-	Line    uint64
-	Durable walstream.Position // the database's log is on disk up to this position
-	pending walstream.Position // becomes Durable when the sync in progress completes
+	Rewrites uint64
+	Durable  walstream.Position // the database's log is on disk up to this position
+	pending  walstream.Position // becomes Durable when the sync in progress completes
 	// recent holds the location of each of the latest transactions. Most readers start near the end of the
 	// log, and can use it instead of scanning.
 	recent []format.Anchor
@@ -130,7 +130,7 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	}
 	x.prune(h.Database, format.Location{})
 	st.Base, st.Last, st.BaseAt, st.End, st.Voids = *h, *h, at, end, nil
-	st.Line++
+	st.Rewrites++
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
@@ -143,7 +143,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 		x.prune(v.Database, format.Location{})
 		delete(x.dbs, v.Database)
 		if st != nil {
-			st.Line++
+			st.Rewrites++
 		}
 		return
 	}
@@ -160,7 +160,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 	}
 	st.Last, st.End = v.Last, end
 	st.Voids = append(slices.Clip(st.Voids), format.Interval{From: v.From, To: at, Last: v.Last})
-	st.Line++
+	st.Rewrites++
 	if v.Last.Post.Compare(st.Durable) < 0 {
 		st.Durable = v.Last.Post
 	}
