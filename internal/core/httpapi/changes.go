@@ -82,7 +82,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 // fail sends an "error" event. The event has no ID, so a client that reconnects resumes after the last
 // change.
 func (o *eventStream) fail(err error) {
-	data, _ := json.Marshal(httpwire.StreamFailure{err.Error()}) // a string always marshals
+	data, _ := json.Marshal(httpwire.StreamFailure{Message: err.Error()}) // a string always marshals
 	o.buf = fmt.Appendf(o.buf, "event: error\ndata: %s\n\n", data)
 	_ = o.flush() // the stream ends either way
 }

@@ -33,10 +33,10 @@ func TestClient(t *testing.T) {
 	}
 	pos := walstream.Position{Epoch: 1, TXID: 2, Checksum: walstream.ChecksumFlag}
 	reached, err := c.Wait(t.Context(), "app", pos.Bookmark(), time.Second)
-	if err != nil || reached != (api.Reached{pos.Bookmark(), "0000000000000002"}) || waited != "app 0000000000000002" {
+	if err != nil || reached != (api.Reached{Bookmark: pos.Bookmark(), TXID: "0000000000000002"}) || waited != "app 0000000000000002" {
 		t.Errorf("wait: %+v, %v, backend saw %q", reached, err, waited)
 	}
-	if switched, err := c.Switchover(t.Context(), "n1", time.Second); err != nil || switched != (api.Switched{"n1", 3}) || changed != "switchover n1" {
+	if switched, err := c.Switchover(t.Context(), "n1", time.Second); err != nil || switched != (api.Switched{Primary: "n1", Epoch: 3}) || changed != "switchover n1" {
 		t.Errorf("switchover: %+v, %v, backend saw %q", switched, err, changed)
 	}
 	if err := c.Remove(t.Context(), "a&b=c d", time.Second); err != nil || changed != "remove a&b=c d" {

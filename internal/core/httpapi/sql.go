@@ -130,7 +130,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request, claim *budget.C
 	form hrana.Form) (q SQLRequest, valid func() bool, err error) {
 	q.Form, q.Stream = form, true
 	if err := q.parseHeaders(r.Header); err != nil {
-		return q, nil, &api.SQLError{http.StatusBadRequest, "BAD_REQUEST", err.Error()}
+		return q, nil, &api.SQLError{Status: http.StatusBadRequest, Code: "BAD_REQUEST", Message: err.Error()}
 	}
 	if valid, err = s.authorizeSQL(r, &q); err != nil {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
@@ -146,20 +146,21 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request, claim *budget.C
 			status = http.StatusRequestEntityTooLarge
 			err = fmt.Errorf("the request is larger than %d bytes; split it", tooLarge.Limit)
 		}
-		return q, nil, &api.SQLError{status, "BAD_REQUEST", err.Error()}
+		return q, nil, &api.SQLError{Status: status, Code: "BAD_REQUEST", Message: err.Error()}
 	}
 	// Clear the read deadline, which would otherwise cancel the request's context while the SQL runs.
 	_ = reading.SetReadDeadline(time.Time{})
 
 	if !valid() { // the token may have been revoked while the body was being read
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
-		return q, nil, &api.SQLError{http.StatusUnauthorized, "UNAUTHORIZED", api.ErrRevoked.Error()}
+		return q, nil, &api.SQLError{Status: http.StatusUnauthorized, Code: "UNAUTHORIZED", Message: api.ErrRevoked.Error()}
 	}
 	return q, valid, checkText(q.Pipeline)
 }
 
 // errSQLBusy rejects a request that does not fit into Config.SQLBudget.
-var errSQLBusy = &api.SQLError{http.StatusServiceUnavailable, hrana.Busy, budget.ErrExhausted.Error()}
+var errSQLBusy = &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.Busy,
+	Message: budget.ErrExhausted.Error()}
 
 // batonField finds the baton near the start of a request, where clients put it.
 var batonField = regexp.MustCompile(`"baton"\s*:\s*(?:null|"([^"]*)")`)
@@ -229,7 +230,8 @@ func writeSQLError(w http.ResponseWriter, err error) {
 	e := new(api.SQLError)
 	if !errors.As(err, &e) {
 		status := statusCodeOf(err)
-		e = &api.SQLError{status, strings.ToUpper(strings.ReplaceAll(http.StatusText(status), " ", "_")), err.Error()}
+		e = &api.SQLError{Status: status, Code: strings.ToUpper(strings.ReplaceAll(http.StatusText(status), " ", "_")),
+			Message: err.Error()}
 	}
 	if e.Status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")

@@ -160,7 +160,7 @@ func TestSQLRequests(t *testing.T) {
 	if w := post("/db/app/v3/pipeline", "writer-of-the-application", httpwire.HeaderTime, "1m"); w.Code != http.StatusForbidden {
 		t.Errorf("a client keeps the primary's writers waiting for a minute: %d", w.Code)
 	}
-	n.err = &api.SQLError{http.StatusServiceUnavailable, "NO_PRIMARY", "try again"}
+	n.err = &api.SQLError{Status: http.StatusServiceUnavailable, Code: "NO_PRIMARY", Message: "try again"}
 	w = post("/db/app/v3/pipeline", sqlClusterToken)
 	if want := `{"code":"NO_PRIMARY","error":"try again","message":"try again"}` + "\n"; w.Body.String() != want || w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
 		t.Errorf("%d %s", w.Code, w.Body)

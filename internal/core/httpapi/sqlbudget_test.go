@@ -58,8 +58,8 @@ func TestClientRetriesOnlyLargeRequestsThatWereNotRun(t *testing.T) {
 	}{
 		"busy":       {1 << 20, errSQLBusy, "<nil>"},
 		"small":      {100, errSQLBusy, errSQLBusy.Message},
-		"no primary": {1 << 20, &api.SQLError{http.StatusServiceUnavailable, hrana.NoPrimary, "no primary"}, "no primary"},
-		"unknown":    {1 << 20, &api.SQLError{http.StatusInternalServerError, hrana.Busy, "unknown"}, "unknown"},
+		"no primary": {1 << 20, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary, Message: "no primary"}, "no primary"},
+		"unknown":    {1 << 20, &api.SQLError{Status: http.StatusInternalServerError, Code: hrana.Busy, Message: "unknown"}, "unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var requests atomic.Int64

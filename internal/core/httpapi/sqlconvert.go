@@ -59,7 +59,8 @@ func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 			return
 		}
 		if err != nil {
-			writeSQLError(w, &api.SQLError{http.StatusBadRequest, hrana.BadRequest, fmt.Sprintf("read request: %v", err)})
+			writeSQLError(w, &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest,
+				Message: fmt.Sprintf("read request: %v", err)})
 			return
 		}
 		resp, done, err := s.doSQL(r.Context(), q, valid)
@@ -162,7 +163,7 @@ func respondV1(rowDepth int) responder {
 			if request > 0 {
 				return nil
 			}
-			return &api.SQLError{statusOfCode(e.Code), e.Code, e.Message}
+			return &api.SQLError{Status: statusOfCode(e.Code), Code: e.Code, Message: e.Message}
 		})
 		if err == nil && !found {
 			err = errors.New("the response has no result")

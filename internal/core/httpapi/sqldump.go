@@ -41,8 +41,8 @@ func (s *Server) serveDump(w http.ResponseWriter, r *http.Request) {
 	dump := &completeDump{Reader: bufio.NewReader(body), Closer: body}
 	if start, _ := dump.Peek(len(dumpStart)); string(start) != dumpStart {
 		_ = body.Close()
-		writeSQLError(w, &api.SQLError{http.StatusServiceUnavailable, "DUMP_FAILED", fmt.Sprintf("dump %s: the node that "+
-			"has the database failed; retry", q.Database)})
+		writeSQLError(w, &api.SQLError{Status: http.StatusServiceUnavailable, Code: "DUMP_FAILED",
+			Message: fmt.Sprintf("dump %s: the node that has the database failed; retry", q.Database)})
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

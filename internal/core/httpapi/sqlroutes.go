@@ -60,8 +60,9 @@ func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteSt
 // The handler does not guess the database from the token, because that might not be the one in the client's
 // URL.
 func serveMissingSlash(w http.ResponseWriter, r *http.Request) {
-	writeSQLError(w, &api.SQLError{http.StatusNotFound, "NO_DATABASE", r.URL.Path + ": the client has dropped the " +
-		"database name from the URL; end the URL with a slash, as in https://HOST:7480/db/app/"})
+	writeSQLError(w, &api.SQLError{Status: http.StatusNotFound, Code: "NO_DATABASE",
+		Message: r.URL.Path + ": the client has dropped the " +
+			"database name from the URL; end the URL with a slash, as in https://HOST:7480/db/app/"})
 }
 
 // mergeSlashes replaces the first double slash in a path below /db/ with a single one. The Rust client

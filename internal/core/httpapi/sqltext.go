@@ -24,8 +24,9 @@ func checkText(body []byte) error {
 	if at < 0 {
 		return nil
 	}
-	return &api.SQLError{http.StatusBadRequest, hrana.BadRequest, fmt.Sprintf("read request: the text at byte %d %s, "+
-		"and nothing was executed; convert the text to UTF-8, or send it as a blob", at, problem)}
+	return &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest,
+		Message: fmt.Sprintf("read request: the text at byte %d %s, "+
+			"and nothing was executed; convert the text to UTF-8, or send it as a blob", at, problem)}
 }
 
 // invalidUTF8 returns the offset of the first invalid UTF-8 sequence in text, or -1.

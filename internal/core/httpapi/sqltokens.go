@@ -145,7 +145,7 @@ func (s *Server) routeChanges(next http.Handler) http.Handler {
 // returned function repeats the check against the tokens that are current when it is called.
 func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
 	refuse := func(status int, code, text string) (func() bool, error) {
-		return nil, &api.SQLError{status, code, text}
+		return nil, &api.SQLError{Status: status, Code: code, Message: text}
 	}
 	sum, given := bearer(r)
 	rechecks := s.cfg.Access.rechecks.Load()

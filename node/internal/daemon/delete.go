@@ -161,7 +161,7 @@ func (g *registrar) handleDeletions() {
 	}))
 }
 
-// learnDeletions sets n.caughtUp once this node's cluster state has every deletion that the primary's has. A
+// learnDeletions sets g.caughtUp once this node's cluster state has every deletion that the primary's has. A
 // node that was down can know the primary before it has caught up with Raft.
 func (g *registrar) learnDeletions(ctx context.Context, primary string) {
 	for retry := new(backoff.Backoff); g.caughtUp.Load() == nil && ctx.Err() == nil; {

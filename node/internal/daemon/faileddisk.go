@@ -24,7 +24,7 @@ func (n *Node) watchDisks(ctx context.Context, r *role.Session, term cluster.Pri
 		}
 		err := n.disks.Err()
 		if err == nil {
-			interval = guardPollInterval // shares the wakeups of watchGuard
+			interval = guardPollInterval // shares the wakeups of guardMonitor.watch
 			continue
 		}
 		if successor := term.Successor(ctx); successor != "" && n.handover.DeliverAndAbandon(r, successor, term.Abandon) {

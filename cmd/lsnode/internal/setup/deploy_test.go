@@ -34,7 +34,7 @@ func TestSetupRefusesToInterruptADeploy(t *testing.T) {
 				_ = json.NewEncoder(w).Encode(api.Status{Node: "n1", Primary: "n1", Application: migrating})
 			}))
 			defer node.Close()
-			testenv.Must(t, api.WriteAddress(dataDir, node.Listener.Addr()))
+			testenv.Must(t, api.WriteEndpoint(dataDir, api.Endpoint{Address: node.Listener.Addr().String()}))
 
 			expectText(t, h.open().Configure(ctx, Request{Settings: set(change...)}), "already being restarted", "kill 1234", "nothing was changed")
 			if got := h.read(ConfigFile); got != before {
