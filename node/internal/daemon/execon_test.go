@@ -52,7 +52,7 @@ func TestFollowerServesReadsOnlyIfItsSettingsAllowIt(t *testing.T) {
 			c.adjust(&second)
 			follower := start(t, second)
 			follower.waitServed("app")
-			follower.waitFor("readiness", func() bool { return follower.node.Load().Ready() == nil })
+			follower.waitFor("readiness", func() bool { return follower.node.Load().readiness.Ready() == nil })
 			for i, route := range second.Proxies {
 				response, err := http.Get("http://" + route.Listen)
 				testenv.Must(t, err)

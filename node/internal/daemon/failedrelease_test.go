@@ -43,7 +43,7 @@ func TestSuccessorWithAFailedReleaseIsAProblem(t *testing.T) {
 		first.node().app.OnPrimaryDeploy(deploy(first, "/opt/v2"), true)
 		first.node().app.OnPrimaryDeploy(deploy(first, "/opt/v1"), false)
 		awaitProblem(standbys...)
-		if err := standbys[0].node().Ready(); err != nil {
+		if err := standbys[0].node().readiness.Ready(); err != nil {
 			l.fail("Ready() = %v, want nil", err)
 		}
 
