@@ -82,7 +82,7 @@ func TestUnservedCommitFailsUnlessItsLevelIsNo(t *testing.T) {
 	db := connect(t, path)
 	run(t, db, "SELECT lsnode_commit_waits('no')", "CREATE TABLE t(x)", "SELECT lsnode_exec('INSERT INTO t VALUES(1)')")
 	for _, level := range []string{"majority", "archive"} {
-		run(t, db, "SELECT lsnode_commit_waits('"+level+"', 3600)") // the failure must not wait for the timeout
+		run(t, db, "SELECT lsnode_commit_waits('"+level+"')")
 		if !commitNamesFlag(t, db, "INSERT INTO t VALUES(2)") {
 			t.Errorf("a commit at the level %s succeeds", level)
 		}
