@@ -32,6 +32,6 @@
 //   - A voter lowers the stored maximum only after its longer promises and those waits have expired on its own
 //     clock.
 //
-// The package storeurl nothing. The caller must store the maximum L. It must also make a voter's highest promised
+// The package stores nothing. The caller must store the maximum L. It must also make a voter's highest promised
 // epoch durable before it responds to the candidate.
 package lease

@@ -8,7 +8,7 @@
 //	                           └─▶ anything else: closed
 //
 // A handler only receives connections whose peer has proved that it holds the cluster token. The handler also
-// learns the peer's node ID. A member of another cluster with the same token is rejected (package mux).
+// learns the peer's node ID. A member of another cluster with the same token is rejected; see [ForeignWatch].
 //
 // A client without the token receives no application data. Idle clients cannot lock
 // others out, because unfinished handshakes are limited in duration and number. At the limit the oldest one is

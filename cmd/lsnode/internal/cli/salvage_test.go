@@ -31,7 +31,7 @@ func salvageScript(t *testing.T, method string) string {
 		}
 		script.WriteString(commands[i])
 	}
-	return strings.NewReplacer("/srv/app/", "../../../../node", "/srv/", "").Replace(script.String())
+	return strings.NewReplacer("/srv/app/", "../", "/srv/", "").Replace(script.String())
 }
 
 func TestSalvageRecipeKeepsSettingsOrLeavesNoFile(t *testing.T) {
