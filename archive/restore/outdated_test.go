@@ -69,7 +69,7 @@ func TestUnreadableDestinationMakesTheOtherDoubtful(t *testing.T) {
 				places = append(places, restore.Destination{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
 			}
 			c.atSearch(t, first)
-			p, _, err := restore.Newest(t.Context(), places, "app", c.target, time.Minute)
+			p, _, err := restore.Search{Timeout: time.Minute}.Newest(t.Context(), places, "app", c.target)
 			testenv.Must(t, err)
 			c.download(t, first)
 			err = p.Use(t.Context(), func(error) {}, func(p *restore.Point) error {

@@ -102,3 +102,15 @@ func TestParseURL(t *testing.T) {
 		}
 	}
 }
+
+func TestReadTokenRejectsOtherFiles(t *testing.T) {
+	for want, text := range map[string]string{" is larger than": strings.Repeat("a", maxSingleTokenFile+1), " is not UTF-8": "SQLite format 3\x00"} {
+		path := filepath.Join(t.TempDir(), "token")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ReadToken(path); err == nil || !strings.Contains(err.Error(), path+want) {
+			t.Errorf("ReadToken() = %v, want %q", err, path+want)
+		}
+	}
+}

@@ -59,7 +59,7 @@ func TestRollbackRefusals(t *testing.T) {
 			want(api.ErrRefused)
 		},
 		"a point of an abandoned history": func(t *testing.T, _ *testNode) {
-			wantError(t, new(rollback).checkExact(&restore.Point{Plan: &restore.Plan{Abandoned: true}}), "was abandoned")
+			wantError(t, new(rollback).checkPoint(&restore.Point{Plan: &restore.Plan{Abandoned: true}}), "was abandoned")
 		},
 		"the current state cannot be archived": func(t *testing.T, n *testNode) {
 			n.lead().commit(dbtest.At(5, 7))

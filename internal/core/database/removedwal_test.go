@@ -121,7 +121,7 @@ func TestLossWarningThatCouldNotBeStoredSurvivesARestartUnlessAccepted(t *testin
 			s.lead(2)()
 			testenv.Must(t, os.Remove(obstacle))
 			if accept {
-				_, err := s.d.Warning.Clear()
+				_, err := s.d.Warning.Accept()
 				testenv.Must(t, err)
 			}
 			s.crash()

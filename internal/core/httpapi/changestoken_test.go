@@ -80,12 +80,3 @@ func TestTokenFileSyntax(t *testing.T) {
 		t.Errorf("a restricted token in a file of admin tokens: %v", err)
 	}
 }
-
-func TestReadTokenRejectsOtherFiles(t *testing.T) {
-	for want, text := range map[string]string{" is larger than": strings.Repeat("a", maxSingleTokenFile+1), " is not UTF-8": "SQLite format 3\x00"} {
-		path := tokenFile(t, text)
-		if _, err := ReadToken(path); err == nil || !strings.Contains(err.Error(), path+want) {
-			t.Errorf("ReadToken() = %v, want %q", err, path+want)
-		}
-	}
-}
