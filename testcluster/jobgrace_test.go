@@ -20,10 +20,10 @@ func TestJobGetsLongGraceOnlyWhereNothingElseLimitsIt(t *testing.T) {
 		t.Skip("waits for jobs of several seconds; set LSNODE_LONG=1")
 	}
 	t.Parallel()
-	free, err := ports.Free(3)
+	free, err := ports.Free(4)
 	testenv.Must(t, err)
 	proxyToClosedPort := func(node int) []string {
-		return []string{"--proxy", fmt.Sprintf("127.0.0.1:%d=127.0.0.1:%d", free[node], free[2])}
+		return []string{"--proxy", fmt.Sprintf("127.0.0.1:%d=127.0.0.1:%d", free[node], free[3])}
 	}
 	for name, c := range map[string]struct {
 		steps    string
@@ -42,7 +42,7 @@ func TestJobGetsLongGraceOnlyWhereNothingElseLimitsIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 2, Args: calm})
+			w := newWorld(t, 2*time.Minute, testcluster.Options{Args: calm})
 			log, seconds := w.notes(), 20
 			if c.finishes {
 				seconds = 7
