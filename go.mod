@@ -30,8 +30,8 @@ require (
 	go.etcd.io/bbolt v1.5.1
 	go.yaml.in/yaml/v4 v4.0.0
 	golang.org/x/crypto v0.62.0
-	golang.org/x/perf v0.0.0-20250813145418-2f7363a06fe1 // only for testcluster/bench
 	golang.org/x/mod v0.43.0
+	golang.org/x/perf v0.0.0-20250813145418-2f7363a06fe1 // only for testcluster/bench
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.51.0
 	golang.org/x/term v0.49.0
