@@ -126,10 +126,7 @@ func (b *bench) changePrimaries(ctx context.Context, k siteKind, changes []prima
 		return nil, err
 	}
 	defer func() {
-		for _, n := range c.Nodes {
-			n.Crash() // Close would leave the applications to their guards, which it kills.
-		}
-		if err = errors.Join(err, c.Close()); err == nil {
+		if err = errors.Join(err, closeSites(c)); err == nil {
 			err = os.RemoveAll(c.Dir)
 		}
 	}()
@@ -148,6 +145,14 @@ func (b *bench) changePrimaries(ctx context.Context, k siteKind, changes []prima
 		all = append(all, w)
 	}
 	return all, nil
+}
+
+// closeSites ends a cluster with its applications.
+func closeSites(c *testcluster.Cluster) error {
+	for _, n := range c.Nodes {
+		n.Crash() // Close would leave the applications to their guards, which it kills.
+	}
+	return c.Close()
 }
 
 // startSites configures the nodes to run the application, and starts them.

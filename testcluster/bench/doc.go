@@ -20,6 +20,7 @@
 //	bulk        time until a bulk load is visible on both followers, against bare SQLite
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
+//	proxy-sync  latency of a POST and a page with and without the proxy's confirmation
 //	proxy-latency latency of Puma, gunicorn and Node.js at 70% load behind the proxy, against plain nginx
 //	read-scaling  requests per second of a Django site on three hosts, against one host (needs root)
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)

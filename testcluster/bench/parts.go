@@ -29,6 +29,7 @@ var parts = []part{
 	{"changes", "what lists of changed rows cost the writer, and how long after a commit its event is there",
 		(*bench).changes},
 	{"proxy", "requests a second through a follower's proxy, beside Caddy", (*bench).proxy},
+	{"proxy-sync", "latency of a POST and a page with and without the proxy's confirmation", (*bench).proxySync},
 	{"proxy-latency", "latency of busy application servers behind the proxy, beside plain nginx", (*bench).proxyLatency},
 	{"read-scaling", "requests a second of a Django site on three hosts, beside one host and three unreplicated copies",
 		(*bench).readScaling},
