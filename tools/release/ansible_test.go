@@ -75,7 +75,7 @@ func (s *ansibleSite) changeSettings() {
 	s.underLoad("changed replica paths", s.hosts, func() { s.run(s.release, "-e proxy_hold=50s") })
 	s.expectOriginalData()
 	if !s.localReads {
-		s.primaryFirst()[1].do("! grep replica-paths /etc/lsnode/lsnode.yml && ! " + curl + "localhost:3000")
+		s.primaryFirst()[1].do("grep -xF 'proxy-replica-paths: []' /etc/lsnode/lsnode.yml && ! " + curl + "localhost:3000")
 	}
 }
 
