@@ -59,6 +59,7 @@ func TestJoinBelowTheOldestLevelIsRefused(t *testing.T) {
 		w, first := startOne(t)
 		sender := w.add("sender", func(c *cluster.Config) { c.Nonvoter = true })
 		sender.start(first.c.Address())
+		testenv.Eventually(t, "the sender knows the members", func() bool { _, ok := sender.c.Current(); return ok })
 		request := map[string]any{"node": state.Node{ID: sender.id, Name: sender.name, Address: sender.c.Address(), Nonvoter: true}}
 		err := sender.c.Call(timeoutCtx(t), first.id, "cluster.join", request, nil)
 		if !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), feature.TooOld) {

@@ -124,7 +124,7 @@ func testReplicaPromisesNothing(t *testing.T) {
 		n.start(n1.c.Address())
 		n.c.Server.Handle("cluster.renew", func(context.Context, string, []byte) (any, error) {
 			asked.Add(1)
-			return nil, nil
+			return map[string]time.Duration{"lease": time.Minute}, nil
 		})
 		return asked
 	}
