@@ -5,6 +5,7 @@ package setup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -20,6 +21,9 @@ const deployTimeout = 15 * time.Minute
 
 // targetTimeout is how long setup waits for the node to respond, know a primary and finish another deploy.
 const targetTimeout = 10 * time.Second
+
+var errDeployInterrupted = errors.New("interrupted; the node continues the deploy, but does not restore the previous release if it fails; " +
+	`when "lsnode status" no longer shows "restarting", repeat this command, or deploy the previous release`)
 
 // standbyAdvice ends the summary on a host that has not run the application's command, and so has no evidence that it
 // works. It is empty for a host that never becomes primary.
@@ -70,7 +74,10 @@ func (p servicePlan) release() release { return release{p.configFile.Text, p.env
 func (v view) deploy(ctx context.Context, p servicePlan) (restarted bool, err error) {
 	d := deployment{view: v, planned: p, node: p.deployTo.Node,
 		previous: release{cmp.Or(v.installed.previous, v.settings.text), v.installed.previousEnv}}
-	if restarted, err = d.restartApplication(p.release()); err != nil {
+	switch restarted, err = d.restartApplication(p.release()); {
+	case err != nil && ctx.Err() != nil: // the node continues with the new release, so its files must stay
+		return false, errDeployInterrupted
+	case err != nil:
 		return false, d.goBack(ctx, err)
 	}
 	return restarted, v.finishDeploy()

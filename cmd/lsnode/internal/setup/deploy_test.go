@@ -56,3 +56,21 @@ func TestSetupWaitsForADeployThatIsAboutToEnd(t *testing.T) {
 	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return true, nil }
 	expectText(t, h.configure(Request{Settings: set("exec", "v2")}), "restarted the application")
 }
+
+func TestInterruptedDeployKeepsTheReleaseThatTheNodeStarts(t *testing.T) {
+	h := newTestHost(t)
+	h.configure(Request{User: h.user, Settings: set("data-dir", t.TempDir(), "exec", "v1")})
+	h.replaceStatuses(api.Status{Node: "n1", Primary: "n1", Application: &api.Application{State: api.ApplicationRunning}})
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) {
+		interrupt()
+		return false, ctx.Err()
+	}
+	expectText(t, h.open().Configure(ctx, Request{Settings: set("exec", "v2")}), "the node continues the deploy", "!failed too")
+	expectText(t, h.read(ConfigFile), "exec: v2")
+	expectText(t, h.read(servicePrevious), "exec: v1")
+
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return true, nil }
+	expectText(t, h.configure(Request{Settings: set("exec", "v2")}), "restarted the application")
+}
