@@ -71,13 +71,17 @@ func (e *Exchange) FailedReleases() map[string]string {
 }
 
 // restoringFlags returns the flags that lead from a failed deploy's settings to the primary's, or "" unless the successor has
-// the failed value of each. Other settings may differ between hosts. Anyone may read the status, so the flags show only paths.
+// the failed value of each, and the failed release's directory. Other settings may differ between hosts. Anyone may read the
+// status, so the flags show only paths.
 func restoringFlags(primary config.Config, failed execDigests, successor *Report) (flags string) {
+	if successor == nil || successor.Exec["exec-dir"] != failed["exec-dir"] {
+		return ""
+	}
 	values, current := execValues(primary), execDigestsOf(primary)
 	for _, key := range config.ApplicationSettings {
 		switch {
 		case failed[key] == current[key]:
-		case successor == nil, successor.Exec[key] != failed[key]:
+		case successor.Exec[key] != failed[key]:
 			return ""
 		case values[key] == "", traits.Has(key, traits.Path):
 			flags += " --" + key + " " + shellword.Quote(values[key])

@@ -30,6 +30,7 @@ func TestFlagsRestoreOnlyASuccessorWithTheFailedSettings(t *testing.T) {
 		"primary has it too":      {v2, v2, v2, ""},
 		"host's own command":      {v1, v2, in("/opt/v2", "serve --port 2"), " --exec-dir /opt/v1"},
 		"only the same command":   {in("/opt/v3", "serve3"), v2, v1, ""},
+		"repaired on the primary": {withPage, v2, v1, ""},
 		"added setting":           {v1, withPage, withPage, " --exec-dir /opt/v1 --exec-health ''"},
 		"command with a password": {in("/opt/v2", "serve hunter2"), v2, v2, " --exec VALUE_ON_THE_PRIMARY"},
 		"path with a space":       {in("/opt/v 1", "serve"), v2, v2, " --exec-dir '/opt/v 1'"},
