@@ -124,6 +124,9 @@ func setsPipefail(args []string) bool {
 // commandOption matches the option -c, alone or combined as in "-lc", and its long form for su.
 var commandOption = regexp.MustCompile(`^(-[a-zA-Z]*c[a-zA-Z]*|--command)$`)
 
+// settingOption matches a shell's option that takes the name of a setting, as in "-o pipefail" or "-O extglob".
+var settingOption = regexp.MustCompile(`^[-+][a-zA-Z]*[oO][a-zA-Z]*$`)
+
 // innerCommand returns the command that a simple command passes to a further shell, or the zero value. Launchers such as
 // env or sudo may precede that shell.
 func innerCommand(args []string) shellCommand {
@@ -134,8 +137,12 @@ func innerCommand(args []string) shellCommand {
 	args = args[shell:]
 	hasOption := false
 	for i, arg := range args {
+		text, attached := strings.CutPrefix(arg, "--command=")
 		switch {
-		case strings.HasPrefix(arg, "-") || arg == "pipefail":
+		case attached:
+			return shellCommand{text: text}
+		case i > 0 && settingOption.MatchString(args[i-1]): // the setting's name
+		case strings.HasPrefix(arg, "-"), settingOption.MatchString(arg):
 			hasOption = hasOption || commandOption.MatchString(arg)
 		case hasOption:
 			return shellCommand{text: arg, pipefail: setsPipefail(args[:i])}
