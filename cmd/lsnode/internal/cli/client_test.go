@@ -21,6 +21,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/internal/core/httpapi"
+	"github.com/lsnode/lsnode/internal/core/notices"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/ports"
 	"github.com/lsnode/lsnode/walstream"
@@ -54,7 +55,11 @@ func (n *fakeNode) Ready() error { return n.readyErr }
 func (n *fakeNode) Status(context.Context) api.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.status
+	st := n.status
+	if st.Notices == nil {
+		st.Notices = notices.Of(st)
+	}
+	return st
 }
 
 func (n *fakeNode) Wait(ctx context.Context, db string, _ walstream.Position) error {
