@@ -157,7 +157,11 @@ func (p Destination) find(ctx context.Context, name string, target Target) (*Poi
 	if err != nil {
 		return nil, err
 	}
-	return Find(ctx, st, name, target)
+	point, err := Find(ctx, st, name, target)
+	if errors.Is(err, ErrNoDatabase) && mayBeUnmounted(ctx, st) {
+		err = fmt.Errorf("%w; %w", err, store.ErrNotMounted)
+	}
+	return point, err
 }
 
 // DatabasesIn calls [Search.Databases] with the timeout [Patience].

@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
@@ -11,6 +13,16 @@ import (
 
 // ErrOutdated means that a restore point may lack commits that an unreadable destination has.
 var ErrOutdated = errors.New("the readable archive destination may be outdated")
+
+// mayBeUnmounted reports whether st is a directory that no cluster has claimed. A missing volume looks like that, and its
+// content is unknown. Object stores report an error if they are unavailable.
+func mayBeUnmounted(ctx context.Context, st store.Store) bool {
+	if scheme, _, _ := strings.Cut(st.URL(), ":"); scheme != "file" && scheme != "sftp" {
+		return false
+	}
+	_, err := st.Stat(ctx, layout.ClusterKey)
+	return errors.Is(err, store.ErrNotFound)
+}
 
 // RequireCurrent returns an error wrapping [ErrOutdated] if another destination could not be read, and may come closer to
 // the target than p. A damaged destination does not count, because waiting for it would not help.
@@ -34,6 +46,9 @@ func (p *Point) reachesTarget() bool {
 // conclusive reports whether err shows that a destination cannot restore the target. After any other error, such as a
 // timeout, a denied request or a missing key, its content is unknown.
 func conclusive(err error) bool {
+	if errors.Is(err, store.ErrNotMounted) {
+		return false
+	}
 	return slices.ContainsFunc([]error{ErrNoDatabase, ErrTooEarly, ErrTooLate, ErrBetween, ErrMissing, ErrDamaged,
 		store.ErrNotFound, store.ErrDamaged, layout.ErrManifest}, func(target error) bool { return errors.Is(err, target) })
 }

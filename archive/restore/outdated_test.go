@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -83,5 +84,28 @@ func TestUnreadableDestinationMakesTheOtherDoubtful(t *testing.T) {
 				t.Errorf("Use() = %v, want %v", err, c.want)
 			}
 		})
+	}
+}
+
+func TestUnmountedDirectoryMakesTheOtherDestinationDoubtful(t *testing.T) {
+	directory, err := dir.New(t.TempDir(), nil)
+	testenv.Must(t, err)
+	other := store.NewMemory(nil)
+	archivetest.Build(t, other, "app", "epoch 1\nsnapshot 1\nraw 2-2")
+	var places []restore.Destination
+	for _, st := range []store.Store{directory, other} {
+		places = append(places, restore.Destination{URL: st.URL(), Open: func(context.Context) (store.Store, error) { return st, nil }})
+	}
+	requireCurrent := func() error {
+		p, _, err := restore.Search{Timeout: time.Minute}.Newest(t.Context(), places, "app", restore.Target{})
+		testenv.Must(t, err)
+		return p.RequireCurrent()
+	}
+	if err := requireCurrent(); !errors.Is(err, restore.ErrOutdated) {
+		t.Errorf("beside an empty directory, RequireCurrent() = %v, want %v", err, restore.ErrOutdated)
+	}
+	testenv.Must(t, directory.Put(t.Context(), layout.ClusterKey, store.Bytes([]byte("{}")), nil))
+	if err := requireCurrent(); err != nil {
+		t.Errorf("beside an archive without the database, RequireCurrent() = %v, want nil", err)
 	}
 }
