@@ -252,7 +252,9 @@ func (a *Archiver) reportAbandoned(d *Database, epoch walstream.Epoch, last, con
 	// A disk image accepts commits before it moves beyond the archive's epoch, so it may have used the same TXIDs.
 	_, logged := a.cfg.Log.At(d.name, last)
 	diverged := logged && confirmed < last && layout.MayBeReset(epoch, a.cfg.Epoch)
-	if start.IsZero() || last <= start.TXID && !diverged {
+	// If the image lacks the database, an application may create another one of that name, which has no start in this term.
+	recreated := start.IsZero() && confirmed < last && layout.MayBeReset(epoch, a.cfg.Epoch)
+	if !recreated && (start.IsZero() || last <= start.TXID && !diverged) {
 		return
 	}
 	a.cfg.Logger.Warn("the archive has commits that this cluster lacks, as after a reset to a disk image or lsnode recover; "+

@@ -59,3 +59,25 @@ func TestSearchForTheParentReportsAbandonedCommits(t *testing.T) {
 		}
 	})
 }
+
+func TestDatabaseCreatedAgainAfterAResetReportsAbandonedCommits(t *testing.T) {
+	inWorld(t, func(w *world) {
+		a, d := w.idleArchiver()
+		a.cfg.Start = func(string) walstream.Position { return walstream.Position{} }
+		for name, c := range map[string]struct {
+			epoch     walstream.Epoch
+			confirmed walstream.TXID
+			want      bool
+		}{
+			"after a reset":          {200, 0, true},
+			"the log has its commit": {200, 2, false},
+			"without a reset":        {3, 0, false},
+		} {
+			reported := false
+			a.cfg.Epoch, a.cfg.OnAbandoned = c.epoch, func(string, walstream.Epoch) { reported = true }
+			if a.reportAbandoned(d, 2, 2, c.confirmed); reported != c.want {
+				w.t.Errorf("%s: reported = %v, want %v", name, reported, c.want)
+			}
+		}
+	})
+}
