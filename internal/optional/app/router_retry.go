@@ -83,7 +83,7 @@ func (w *syncWindow) confirm(ctx context.Context, c database.Commit) error {
 	if w.Shared.FileMayOverrideLog() || barrier.DurablePosition(w.Cluster.Self(), c.Database).Compare(c.Position) < 0 {
 		return w.Sync(ctx, c.Database)
 	}
-	if w.acceptsOneCopy() && !barrier.QuorumReachable() {
+	if w.oneCopySuffices() {
 		return nil
 	}
 	if _, err := barrier.Wait(ctx, w.term.Ctx, c.Database, c.Position); err != nil {

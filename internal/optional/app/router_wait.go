@@ -21,12 +21,13 @@ const (
 )
 
 // whileAdvancing returns a context for a wait for a quorum. After the given time, it ends as soon as the transfer no longer
-// advances. A slow quorum is no reason to fail: the commits are stored, and the client would repeat them.
+// advances, unless this node's disk suffices. A slow quorum is no reason to fail: the commits are stored, and the client would
+// repeat them.
 func (w *syncWindow) whileAdvancing(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	watcher := time.AfterFunc(least, func() {
 		defer cancel()
-		for w.advancing() && backoff.Sleep(ctx, advancePoll) {
+		for (w.advancing() || w.oneCopySuffices()) && backoff.Sleep(ctx, advancePoll) {
 		}
 	})
 	return ctx, func() { watcher.Stop(); cancel() }
@@ -51,6 +52,11 @@ func (w *syncWindow) advancing() bool {
 // acceptsOneCopy reports whether this node's disk suffices while a witness stands in for a database host. Otherwise the
 // failure of either host would fail all writes, although the cluster has a primary.
 func (w *syncWindow) acceptsOneCopy() bool { return !w.Config.ProxyRules.Sync }
+
+// oneCopySuffices reports whether a witness stands in for a database host now, so that a sync waits only for this node's disk.
+func (w *syncWindow) oneCopySuffices() bool {
+	return w.acceptsOneCopy() && !w.term.Barrier.QuorumReachable()
+}
 
 // confirmsOneCopy reports whether a sync that has failed with err still confirms its commits.
 //

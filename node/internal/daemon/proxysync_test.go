@@ -352,6 +352,20 @@ func TestWitnessWithOneHostDown(t *testing.T) {
 	}
 }
 
+// With a long lease, a host counts as silent only after syncTimeout. One of the staggered writes checks the transfer's progress
+// at that very moment.
+func TestWitnessConfirmsWritesThatWaitUntilAHostIsSilent(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openShop(t, proxy.Rules{}, aWitness, func(l *life) { l.base.Timing = "wan" })
+		s.hosts[1].crash(true)
+		var orders []*shopVisit
+		for i := range 500 {
+			orders = append(orders, s.send(s.hosts[0], fmt.Sprintf("POST /order?takes=%dms", i)))
+		}
+		s.want(http.StatusOK, orders...)
+	})
+}
+
 func TestVotingArchiveConfirmsRequestsWhileAHostIsDown(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openShop(t, proxy.Rules{}, []Config{{}}, votingArchive)
