@@ -85,7 +85,7 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		address      string
 		edits        []string
 	}{
-		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", []string{"bind :80", "bind 10.0.0.10:80", "1:80\n", "1:8080\n", "2:80\n", "2:8080\n", "3:80\n", "3:8080\n"}},
+		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", []string{"bind :80", "bind 10.0.0.10:80", "1:80 ", "1:8080 ", "2:80 ", "2:8080 ", "3:80 ", "3:8080 "}},
 		{"address.md", "nginx", 0, "10.0.0.1:443", []string{"/etc/letsencrypt/live/" + site, certificates}},
 		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
 		{"load-balancers.md", "haproxy", 1, "10.0.0.10:80", nil},
