@@ -55,7 +55,7 @@ func (w *syncWindow) acceptsOneCopy() bool { return !w.Config.ProxyRules.Sync }
 
 // oneCopySuffices reports whether a witness stands in for a database host now, so that a sync waits only for this node's disk.
 func (w *syncWindow) oneCopySuffices() bool {
-	return w.acceptsOneCopy() && !w.term.Barrier.QuorumReachable()
+	return w.acceptsOneCopy() && w.term.Barrier.QuorumImpossible()
 }
 
 // confirmsOneCopy reports whether a sync that has failed with err still confirms its commits.

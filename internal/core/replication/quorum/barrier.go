@@ -191,6 +191,13 @@ func (b *Barrier) QuorumReachable() bool {
 	return ok && b.CheckReachable(nil, voters) == nil
 }
 
+// QuorumImpossible reports whether too few voters are known to be reachable for a new commit. It is not the opposite of
+// [Barrier.QuorumReachable]: both are false if the voters are unknown, as on an isolated primary.
+func (b *Barrier) QuorumImpossible() bool {
+	voters, ok := b.voters()
+	return ok && b.CheckReachable(nil, voters) != nil
+}
+
 // Want asks the voters to make pos durable, and returns without waiting for them. Call the returned function
 // when the result is no longer needed. Until then, failed requests are retried. The context should last for the
 // primary's term; canceling it stops the requests.

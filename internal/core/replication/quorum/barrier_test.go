@@ -432,3 +432,14 @@ func TestMajorityOmitsDeletedDatabases(t *testing.T) {
 		t.Errorf("a majority has %v, want only the new database", got)
 	}
 }
+
+// The proxy confirms one copy if a quorum is impossible. An isolated primary must not take unknown voters for that.
+func TestQuorumIsImpossibleOnlyAmongKnownVoters(t *testing.T) {
+	for _, known := range []bool{true, false} {
+		b := NewBarrier(1, "a", func() ([]string, bool) { return []string{"a", "b", "witness"}, known }, nil)
+		b.CheckReachable = func([]string, []string) error { return errors.New("b is silent") }
+		if got := b.QuorumImpossible(); got != known {
+			t.Errorf("voters known: %t: QuorumImpossible() = %t, want %t", known, got, known)
+		}
+	}
+}
