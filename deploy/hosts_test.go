@@ -373,8 +373,7 @@ func TestHostsCorrectsToken(t *testing.T) {
 	}
 }
 
-// The last wait on each host names --replace, and a failure removes it from the settings. A failure also shows the other
-// hosts' errors.
+// The script waits twice on each host. A failure removes --replace from the settings, and shows the other hosts' errors.
 func TestHostsAwait(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "runs hosts.sh several times")
@@ -382,7 +381,7 @@ func TestHostsAwait(t *testing.T) {
 	argv := []string{"--user", "root", "--db", "/opt/app/app.db", "--replace", names[0], names[1]}
 	h.writeFile("bin/lsnode", "#!/bin/sh\ncase \"$*\" in *--await*) echo \"$*\" >>/etc/waits ;; esac\n"+stubCommands["lsnode"]+"\n", 0o755)
 	h.mustRun(argv...)
-	if got := read(t, filepath.Join(h.dir, names[1], "etc/waits")); got != "setup --await\nsetup --await --replace=true\n" {
+	if got := read(t, filepath.Join(h.dir, names[1], "etc/waits")); got != "setup --await\nsetup --await\n" {
 		t.Errorf("the waits are:\n%s", got)
 	}
 
