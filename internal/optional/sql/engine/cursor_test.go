@@ -56,19 +56,18 @@ func (c *client) post(form hrana.Form, pipeline string) *recorder {
 	return w
 }
 
-// Requests in libSQL's older "statements" format, which DBeaver's driver sends, get the expected responses.
-// Malformed requests are rejected.
+// Requests in libSQL's older "statements" format, which DBeaver's driver sends, run with their parameters. Malformed requests
+// are rejected. Package httpapi converts the responses.
 func TestStatements(t *testing.T) {
 	c := newClient(t)
 	for request, want := range map[string]string{
-		`{"statements":["SELECT 1"]}`: `[{"results":{"columns":["1"],"rows":[[1]],"rows_written":0}}]`,
-		`{"statements":[{"q":"SELECT ?, ?, ?, ?, ?","params":[9007199254740993,1.5,true,null,"é"]}]}`: `[{"results":{"columns":["?","?","?","?","?"],"rows":[[9007199254740993,1.5,1,null,"é"]],"rows_written":0}}]`,
-		`{"statements":[{"q":"SELECT :a AS x, x'0102' AS y","params":{"a":2}}]}`:                      `[{"results":{"columns":["x","y"],"rows":[[2,{"base64":"AQI"}]],"rows_written":0}}]`,
-		`{"statements":["UPDATE t SET at = 1","SELECT","SELECT id FROM t WHERE 0;"]}`:                 `[{"results":{"columns":[],"rows":[],"rows_written":2}},{"error":"SQLite error: incomplete input"},{"results":{"columns":["id"],"rows":[],"rows_written":0}}]`,
-		`{"statements":["SELECT name, type FROM sqlite_master WHERE type IN ('table', 'view')"]}`:     `[{"results":{"columns":["name","type"],"rows":[["t","table"]],"rows_written":0}}]`,
-		`{"statements":["SELECT m.name, i.name FROM sqlite_master m JOIN pragma_table_info(m.name) i WHERE i.pk","pragma index_list('t')","pragma foreign_key_list('t')"]}`: `[{"results":{"columns":["name","name"],"rows":[["t","id"]],"rows_written":0}},` +
-			`{"results":{"columns":["seq","name","unique","origin","partial"],"rows":[[0,"sqlite_autoindex_t_1",1,"u",0]],"rows_written":0}},` +
-			`{"results":{"columns":["id","seq","table","from","to","on_update","on_delete","match"],"rows":[],"rows_written":0}}]`,
+		`{"statements":[{"q":"SELECT ?, ?, ?, ?, ?","params":[9007199254740993,1.5,true,null,"é"]}]}`: `[[{"type":"integer","value":"9007199254740993"},` +
+			`{"type":"float","value":1.5},{"type":"integer","value":"1"},{"type":"null"},{"type":"text","value":"é"}]]`,
+		`{"statements":[{"q":"SELECT :a","params":{"a":2}}]}`:                                               `[[{"type":"integer","value":"2"}]]`,
+		`{"statements":["SELECT","UPDATE t SET at = 1"]}`:                                                   `"affected_row_count":2`,
+		`{"statements":["SELECT i.name FROM sqlite_master m JOIN pragma_table_info(m.name) i WHERE i.pk"]}`: `[[{"type":"text","value":"id"}]]`,
+		`{"statements":["pragma index_list('t')"]}`:                                                         `"sqlite_autoindex_t_1"`,
+		`{"statements":["pragma foreign_key_list('t')"]}`:                                                   `"on_delete"`,
 	} {
 		p, err := hrana.FormStatements.Read([]byte(request))
 		if err != nil {
@@ -78,7 +77,7 @@ func TestStatements(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := c.post(hrana.FormStatements, string(pipeline)).Body.String(); got != want {
+		if got := c.post(hrana.FormPipeline, string(pipeline)).Body.String(); !strings.Contains(got, want) {
 			t.Errorf("%s:\n%s\nwant\n%s", request, got, want)
 		}
 	}
