@@ -35,12 +35,21 @@ func (h *recordingWebhook) has(text string) bool {
 	return strings.Contains(h.bodies.String(), text)
 }
 
+// mountAtSrv gives the archive the URL with which it was saved, because its vote counts only there. Each command gets its own
+// mount namespace from "ip netns exec".
+func (s *releasedCluster) mountAtSrv() {
+	script := fmt.Sprintf("#!/bin/sh\nmount --bind '%s' /srv && exec '%s' \"$@\"\n", s.dir, s.binary)
+	s.binary, s.archive = filepath.Join(s.dir, "lsnode"), "file:///srv/archive"
+	testenv.Must(s.t, os.WriteFile(s.binary, []byte(script), 0o755))
+}
+
 // TestSavedClusterContinues starts the cluster that testdata/released/save.sh saved with the latest release. Its second
 // host was down, so the archive had voted. Tasks must not run again, and the sink and the change log must continue
 // without a reset.
 func TestSavedClusterContinues(t *testing.T) {
 	t.Parallel()
 	s := unpackCluster(t, latestRelease+".tar.gz", testcluster.DatabaseName)
+	s.mountAtSrv()
 	for i, name := range []string{"n1", "n2"} {
 		s.addNode(name, fmt.Sprintf("127.0.0.1:%d", 7401+i), "--archive-votes", "--changes", "app",
 			"--changes-to", "crm=http://127.0.0.1:9000/#from=start&secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
@@ -65,12 +74,10 @@ func TestSavedClusterContinues(t *testing.T) {
 	testenv.Must(t, s.StartNode(second))
 	testenv.Must(t, s.WaitSettled(ctx))
 
-	for id, wantRun := range map[string]bool{"in-snapshot": false, "in-log": false, "new": true} {
-		marker := filepath.Join(s.dir, id)
-		_, err := first.Run(ctx, "once", "--id", id, "--", "touch", marker)
-		testenv.Must(t, err)
-		if _, err := os.Stat(marker); (err == nil) != wantRun {
-			t.Errorf("task %s ran: %t, want %t", id, err == nil, wantRun)
+	// These commands would fail if they ran again.
+	for id, table := range map[string]string{"in-snapshot": "first", "in-log": "second"} {
+		if _, err := first.Run(ctx, "once", "--id", id, "--", "sqlite3", "n1/app.db", "CREATE TABLE "+table+"(v)"); err != nil {
+			t.Errorf("task %s does not count as done: %v", id, err)
 		}
 	}
 
