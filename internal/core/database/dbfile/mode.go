@@ -72,6 +72,10 @@ func (m *Modes) restrictSubstitute(db *sqlitedb.DB) {
 
 // set changes the mode of the open files. Only their owner may do that, so a failure does not stop replication.
 func (m *Modes) set(db *sqlitedb.DB, mode os.FileMode) {
+	// A chmod changes the file's timestamp, which must not count as another program's write. A repair follows, and compares the pages.
+	if touched, err := db.StillTouched(); err == nil && !touched {
+		defer func() { _, _ = db.Touched() }() // after a failure, the file merely counts as modified
+	}
 	files := db.Files()
 	for _, f := range []*os.File{files.Main, files.Wal, files.Shm} {
 		if info, err := f.Stat(); err == nil && info.Mode() == mode {
