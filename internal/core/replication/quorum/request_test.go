@@ -87,23 +87,6 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// The released table holds sample JSON messages in the format of earlier releases. Each sample is paired with
-// the Go values that represent it today.
-var released = []struct {
-	method, request, answer string
-	q                       Request
-	want                    Response
-}{
-	{"node.durable", `{"epoch":3,"positions":{"app":"END"}}`, `{"app":"END"}`,
-		Request{Epoch: 3, Await: positionMap{"app": end}}, Response{Positions: positionMap{"app": end}}},
-	{"node.reach", `{"epoch":0,"positions":{"app":"END"}}`, `null`, Request{Await: positionMap{"app": end}}, Response{}},
-	{"node.tip", `{"epoch":3,"digest":5,"positions":{"app":"END"}}`, `{"positions":{"app":"END"}}`,
-		Request{Epoch: 3, Heartbeat: &Heartbeat{Digest: 5, Positions: positionMap{"app": end}}},
-		Response{Positions: positionMap{"app": end}}},
-	{"node.standing", `{"epoch":0,"survey":true}`, `{"epoch":3,"lacks":["app"]}`,
-		Request{Survey: true}, Response{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
-}
-
 // A response with a malformed position is an error and yields no positions.
 func TestRubbishIsNoAnswer(t *testing.T) {
 	server := rpc.NewServer(slog.New(slog.DiscardHandler))
