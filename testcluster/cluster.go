@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
@@ -363,7 +363,7 @@ func (c *Cluster) Logs(size int64) string {
 
 // crashHeader matches the first line of a Go crash report. Showing only the end of a log would miss that line,
 // because a long goroutine dump follows it.
-var crashHeader = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
+var crashHeader = lazyregexp.New(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
 
 // logExcerpt returns at most size bytes of log. If the log contains a crash report, the excerpt starts
 // shortly before the first one. Otherwise it is the end of the log.

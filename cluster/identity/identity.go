@@ -10,11 +10,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // ErrOtherCluster is wrapped when a data directory already belongs to a different cluster.
@@ -160,7 +160,7 @@ func (id *Identity) ClearCluster() error {
 
 var (
 	idEncoding = base32.HexEncoding.WithPadding(base32.NoPadding)
-	idPattern  = regexp.MustCompile(`^[0-9a-v]{26}$`)
+	idPattern  = lazyregexp.New(`^[0-9a-v]{26}$`)
 )
 
 // NewID returns a new random ID of 128 bits, for a node or a cluster: 26

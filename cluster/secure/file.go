@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 
 	"github.com/lsnode/lsnode/internal/sys/durable"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
@@ -50,7 +50,7 @@ func LoadToken(path string) (t Token, err error) {
 }
 
 // tokenComment matches a comment in a token file.
-var tokenComment = regexp.MustCompile(`#[^\r\n]*`)
+var tokenComment = lazyregexp.New(`#[^\r\n]*`)
 
 // SaveToken durably writes the token to a data directory with mode 0600. It succeeds if the same token is
 // already there. A different token is not replaced, and the error wraps [fs.ErrExist].

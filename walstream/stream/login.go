@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // Login names the files used for authentication between this node and an external NATS server. They are
@@ -99,9 +100,9 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 var (
 	// userInfo matches the credentials of a URL in a list. A password may contain "@", unless a colon follows it:
 	// that text cannot be told from a list of servers.
-	userInfo = regexp.MustCompile(`://([^/@,]*:[^/@]*@[^/:]*|[^/@]*)@`)
+	userInfo = lazyregexp.New(`://([^/@,]*:[^/@]*@[^/:]*|[^/@]*)@`)
 	// serversBeforeUser matches text that only resembles credentials: servers, and then a URL without a scheme.
-	serversBeforeUser = regexp.MustCompile(`^://([^:,]+:\d+,)+[^:,]+:[^,]*@$`)
+	serversBeforeUser = lazyregexp.New(`^://([^:,]+:\d+,)+[^:,]+:[^,]*@$`)
 )
 
 // escapeCommas percent-encodes the commas in the credentials of a list of URLs. The NATS client splits the list at

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"regexp"
 	"slices"
 	"sync/atomic"
 
@@ -16,6 +15,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // region holds the region that a Store's requests are addressed to and signed for. If the user has named none, it
@@ -87,9 +87,9 @@ func (s *Store) probeRegion(ctx context.Context, key string) {
 
 var (
 	// expectedRegion matches the message with which servers reject a signature for another region.
-	expectedRegion = regexp.MustCompile(`(?i)region\b.*\bexpecting ['"]([\w-]+)['"]`)
+	expectedRegion = lazyregexp.New(`(?i)region\b.*\bexpecting ['"]([\w-]+)['"]`)
 	// regionName matches the names that are safe as a part of a host name.
-	regionName = regexp.MustCompile(`^[\w-]{1,63}$`)
+	regionName = lazyregexp.New(`^[\w-]{1,63}$`)
 )
 
 // regionHeader is the response header that names a bucket's region. Also see [regionReader].

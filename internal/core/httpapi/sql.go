@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/httpwire"
 	"github.com/lsnode/lsnode/internal/core/units"
 	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
@@ -163,7 +163,7 @@ var errSQLBusy = &api.SQLError{Status: http.StatusServiceUnavailable, Code: hran
 	Message: budget.ErrExhausted.Error()}
 
 // batonField finds the baton near the start of a request, where clients put it.
-var batonField = regexp.MustCompile(`"baton"\s*:\s*(?:null|"([^"]*)")`)
+var batonField = lazyregexp.New(`"baton"\s*:\s*(?:null|"([^"]*)")`)
 
 // readSQLBody reads a request's body within the memory budget. A request that continues a transaction is urgent,
 // because the requests that fill the budget may be waiting for that transaction's lock.

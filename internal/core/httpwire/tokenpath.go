@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
-	"regexp"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // tokenComment matches a comment in a line of a token file. A # inside a token does not start one.
-var tokenComment = regexp.MustCompile(`(^|\s)#.*`)
+var tokenComment = lazyregexp.New(`(^|\s)#.*`)
 
 // lineEndings converts CRLF and CR to LF.
 var lineEndings = strings.NewReplacer("\r\n", "\n", "\r", "\n")
@@ -29,7 +30,7 @@ func TokenLines(body string) iter.Seq2[int, string] {
 }
 
 // tokenShape matches a cluster token or an HTTP token, even a truncated one, but not a name such as "lsn1-token".
-var tokenShape = regexp.MustCompile(`(?i)ls[nh]1-[a-z0-9]{20,}`)
+var tokenShape = lazyregexp.New(`(?i)ls[nh]1-[a-z0-9]{20,}`)
 
 // HideTokenInPath returns the error of opening a token file. If the path is itself a token, it returns an error
 // without the path, because errors end up in logs.

@@ -3,10 +3,11 @@ package units
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // errNoTime is the error for text that matches no supported time format.
@@ -34,7 +35,7 @@ func ParseTime(text string, now time.Time, local *time.Location) (time.Time, err
 }
 
 // unixTime matches ten digits of Unix seconds, optionally followed by milliseconds or by a fraction.
-var unixTime = regexp.MustCompile(`^@?(\d{10})(?:(\d{3})|\.(\d{1,9}))?$`)
+var unixTime = lazyregexp.New(`^@?(\d{10})(?:(\d{3})|\.(\d{1,9}))?$`)
 
 func parseTime(text string, now time.Time, local *time.Location) (time.Time, error) {
 	if len(text) > maxInput {
@@ -68,18 +69,18 @@ func parseTime(text string, now time.Time, local *time.Location) (time.Time, err
 }
 
 var (
-	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? `)
+	weekday = lazyregexp.New(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? `)
 	// article matches the first word of "an hour ago".
-	article = regexp.MustCompile(`^(?i:an?) `)
+	article = lazyregexp.New(`^(?i:an?) `)
 	// fullHour matches a time of day without minutes, such as 2pm.
-	fullHour = regexp.MustCompile(`(^| )(\d{1,2}) ?([AaPp][Mm])\b`)
+	fullHour = lazyregexp.New(`(^| )(\d{1,2}) ?([AaPp][Mm])\b`)
 	// compact matches the ISO 8601 basic format, which has no separators.
-	compact = regexp.MustCompile(`^(\d{4})(\d\d)(\d\d)[Tt](\d\d)(\d\d)(\d\d)`)
+	compact = lazyregexp.New(`^(\d{4})(\d\d)(\d\d)[Tt](\d\d)(\d\d)(\d\d)`)
 	// yearLast matches the formats of date(1) and git, in which the year follows the time of day.
-	yearLast = regexp.MustCompile(`^([A-Za-z]{3} \d{1,2}) (\d.*) (\d{4})( \S+)?$`)
+	yearLast = lazyregexp.New(`^([A-Za-z]{3} \d{1,2}) (\d.*) (\d{4})( \S+)?$`)
 	// This regular expression splits a timestamp into date, time of day and zone. It also accepts the style of
 	// web server logs, such as 26/Dec/2026:14:30:00.
-	parts = regexp.MustCompile(`^(\d+/[A-Za-z]+/\d+:|.*?\d[Tt_]|.*? |)(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AaPp][Mm]\b)?) ?(.*)$`)
+	parts = lazyregexp.New(`^(\d+/[A-Za-z]+/\d+:|.*?\d[Tt_]|.*? |)(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AaPp][Mm]\b)?) ?(.*)$`)
 )
 
 // parseAbsolute parses a date, a time of day, or both, with an optional zone after the time of day.
@@ -163,8 +164,8 @@ func parseClock(text string) (time.Duration, error) {
 var (
 	// offset matches a numeric UTC offset. It allows and ignores a trailing zone abbreviation, as in Go's
 	// "+0100 CET".
-	offset       = regexp.MustCompile(`^(?:UTC|GMT)?([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?(?: [A-Za-z]+)?$`)
-	abbreviation = regexp.MustCompile(`^[A-Za-z]{2,5}$`)
+	offset       = lazyregexp.New(`^(?:UTC|GMT)?([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?(?: [A-Za-z]+)?$`)
+	abbreviation = lazyregexp.New(`^[A-Za-z]{2,5}$`)
 )
 
 // parseZone returns the time zone that text names, or the local zone if text is empty.

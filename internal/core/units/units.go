@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"math"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // maxInput is the maximum length, in bytes, of a text to parse. It does not apply to durations and integers
@@ -31,11 +32,11 @@ var durationUnits = map[string]time.Duration{
 }
 
 // quantity matches a decimal number and its unit at the start of a text.
-var quantity = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)\s*(\pL*)\s*`)
+var quantity = lazyregexp.New(`^(\d+\.?\d*|\.\d+)\s*(\pL*)\s*`)
 
 // calendarUnit matches months and years, which are rejected because their length varies. It includes "M",
 // which means months in some programs and minutes in others.
-var calendarUnit = regexp.MustCompile(`^(M|(?i:mo|mon|months?|y|yrs?|years?))$`)
+var calendarUnit = lazyregexp.New(`^(M|(?i:mo|mon|months?|y|yrs?|years?))$`)
 
 // errNoDuration is the error for a text that does not look like a duration at all.
 var errNoDuration = errors.New("use a number with a unit, such as 500ms, 30s, 5min, 1h30m or 7d")
@@ -90,7 +91,7 @@ func parseDuration(text string) (time.Duration, error) {
 }
 
 // sizeUnit matches a lowercase unit of size and captures its prefix.
-var sizeUnit = regexp.MustCompile(`^(?:bytes?|b|([kmgt])(?:b|i|ib)?)$`)
+var sizeUnit = lazyregexp.New(`^(?:bytes?|b|([kmgt])(?:b|i|ib)?)$`)
 
 // ParseSize parses a number of bytes such as "1048576", "256MB" or "1.5 GiB". As in PostgreSQL, the
 // multiplier between units is 1024, so MB and MiB are the same.

@@ -4,11 +4,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
@@ -247,7 +247,7 @@ func (c *Column) applyAffinity(v Value) (_ Value, ok bool) {
 }
 
 // decimal matches the text that a numeric affinity converts to a number.
-var decimal = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
+var decimal = lazyregexp.New(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
 
 // layOut works out which column each field of a stored record belongs to, and removes virtual generated
 // columns from t.Columns.

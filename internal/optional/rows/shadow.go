@@ -1,28 +1,29 @@
 package rows
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // shadowSuffixes maps each known virtual table module to a pattern for the name suffixes of its shadow tables.
 // These are the tables in which a virtual table stores its content. A nil entry means that the module has no
 // shadow tables.
-var shadowSuffixes = map[string]*regexp.Regexp{
-	"fts3":      regexp.MustCompile(`^(content|segments|segdir|stat)$`),
-	"fts4":      regexp.MustCompile(`^(content|segments|segdir|docsize|stat)$`),
-	"fts5":      regexp.MustCompile(`^(data|idx|content|docsize|config)$`),
+var shadowSuffixes = map[string]*lazyregexp.Regexp{
+	"fts3":      lazyregexp.New(`^(content|segments|segdir|stat)$`),
+	"fts4":      lazyregexp.New(`^(content|segments|segdir|docsize|stat)$`),
+	"fts5":      lazyregexp.New(`^(data|idx|content|docsize|config)$`),
 	"rtree":     rtreeSuffixes,
 	"rtree_i32": rtreeSuffixes,
 	"geopoly":   rtreeSuffixes,
-	"spellfix1": regexp.MustCompile(`^vocab$`),
+	"spellfix1": lazyregexp.New(`^vocab$`),
 	// vec0 is the module of the sqlite-vec extension.
-	"vec0": regexp.MustCompile(`^(info|chunks|rowids|auxiliary|(vector_chunks|metadatachunks|metadatatext)\d\d)$`),
+	"vec0": lazyregexp.New(`^(info|chunks|rowids|auxiliary|(vector_chunks|metadatachunks|metadatatext)\d\d)$`),
 
 	"fts3tokenize": nil, "fts4aux": nil, "fts5vocab": nil, "dbstat": nil, "csv": nil, "zipfile": nil,
 }
 
-var rtreeSuffixes = regexp.MustCompile(`^(node|parent|rowid)$`)
+var rtreeSuffixes = lazyregexp.New(`^(node|parent|rowid)$`)
 
 // IsShadowTable reports whether table may be a shadow table of the virtual table with the given name and
 // CREATE statement. Only the virtual table's module may write a shadow table. For an unknown module, every

@@ -5,16 +5,16 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 
 	"github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/quickcheck/finding"
 )
 
 // vectorFunction matches the call, possibly with a quoted name, that makes an index a vector index in libSQL.
-var vectorFunction = regexp.MustCompile(`(?i)\blibsql_vector_idx[^\w\s]?\s*\(`)
+var vectorFunction = lazyregexp.New(`(?i)\blibsql_vector_idx[^\w\s]?\s*\(`)
 
 // withoutVectorIndexes returns the given findings about the sizes of indexes, or nil if they all concern libSQL's vector
 // indexes. libSQL stores such an index in a shadow table, and leaves its own b-tree empty.

@@ -2,11 +2,12 @@
 package shellword
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
-var plain = regexp.MustCompile(`^[\w@%+:,./-][\w@%+:,./=-]*$`) // zsh expands a leading "="
+var plain = lazyregexp.New(`^[\w@%+:,./-][\w@%+:,./=-]*$`) // zsh expands a leading "="
 
 // Quote returns s as one word of a POSIX shell. A word without special characters is returned unchanged.
 func Quote(s string) string {

@@ -3,22 +3,23 @@ package systemd
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 var (
-	exportPrefix = regexp.MustCompile(`^export[ \t]+`)
+	exportPrefix = lazyregexp.New(`^export[ \t]+`)
 	// ignoredLine matches comments, and the "set -a" lines that are common in files meant to be sourced by a
 	// shell.
-	ignoredLine = regexp.MustCompile(`^(#|;|set [-+]a$|set [-+]o allexport$)`)
-	comment     = regexp.MustCompile(`[ \t]#`)
-	reference   = regexp.MustCompile(`^\$(?:\{([^}\n]*)\}|([A-Za-z_][A-Za-z0-9_]*))`)
+	ignoredLine = lazyregexp.New(`^(#|;|set [-+]a$|set [-+]o allexport$)`)
+	comment     = lazyregexp.New(`[ \t]#`)
+	reference   = lazyregexp.New(`^\$(?:\{([^}\n]*)\}|([A-Za-z_][A-Za-z0-9_]*))`)
 	// unitLine matches a unit's directives for variables, but not a variable such as Environment=production.
-	unitLine = regexp.MustCompile(`^Environment([ \t]*=[ \t]*["']?\w+=|File[ \t]*=[ \t]*-?[/%])`)
+	unitLine = lazyregexp.New(`^Environment([ \t]*=[ \t]*["']?\w+=|File[ \t]*=[ \t]*-?[/%])`)
 )
 
 // shellVariables lists variables that the author of a .env file may expect to inherit from a shell. The parser

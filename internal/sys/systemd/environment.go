@@ -1,10 +1,11 @@
 package systemd
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // Environment is the content of a systemd EnvironmentFile. It preserves the text of comments and of
@@ -18,8 +19,8 @@ type entry struct {
 }
 
 var (
-	assignment = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_]*)[ \t]*=[ \t]*`)
-	plainValue = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]*$`)
+	assignment = lazyregexp.New(`^([A-Za-z_][A-Za-z0-9_]*)[ \t]*=[ \t]*`)
+	plainValue = lazyregexp.New(`^[A-Za-z0-9_@%+=:,./-]*$`)
 )
 
 // ReadEnvironment parses a file by systemd's rules. It also converts "export NAME=VALUE" lines to plain
@@ -138,7 +139,7 @@ func (e *Environment) Text() string {
 	return text.String()
 }
 
-var secretName = regexp.MustCompile(`(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|CONNECTION_STRING|DSN`)
+var secretName = lazyregexp.New(`(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|CONNECTION_STRING|DSN`)
 
 // minSecret is the length of the shortest value that Redact hides. Shorter values, such as "true", also
 // occur in ordinary text.

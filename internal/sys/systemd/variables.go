@@ -8,10 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // Variables returns the service's variables as NAME=VALUE, by the rules of systemd.exec(5). A later entry overrides an earlier
@@ -153,7 +154,7 @@ func expandSpecifiers(words []string) (expanded []string, complete bool) {
 	return expanded, len(expanded) == len(words)
 }
 
-var specifier = regexp.MustCompile(`%[%A-Za-z0-9]`)
+var specifier = lazyregexp.New(`%[%A-Za-z0-9]`)
 
 // specifierValue returns what a specifier means in lsnode's system service, or "" if that is unknown.
 func specifierValue(letter byte) string {

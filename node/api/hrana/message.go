@@ -3,8 +3,9 @@ package hrana
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strconv"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // Pipeline is the body of POST …/pipeline.
@@ -188,7 +189,7 @@ func (p *Pipeline) Seen() (newest uint64) {
 }
 
 // begins matches SQL that may open a transaction.
-var begins = regexp.MustCompile(`(?i)\b(BEGIN|SAVEPOINT)\b`)
+var begins = lazyregexp.New(`(?i)\b(BEGIN|SAVEPOINT)\b`)
 
 // inTransaction reports whether these SQL requests might leave a transaction open. It errs toward true: an
 // already open transaction counts, as does any mention of BEGIN or SAVEPOINT.

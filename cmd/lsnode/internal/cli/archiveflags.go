@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/archive/store/storeurl"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -22,7 +22,7 @@ import (
 // Only a comma that is followed by "scheme://" is a separator, so a URL may contain commas.
 type archiveURL string
 
-var nextURL = regexp.MustCompile(`,[a-z][a-z0-9+.-]*://`)
+var nextURL = lazyregexp.New(`,[a-z][a-z0-9+.-]*://`)
 
 // splitURLs splits the value of an environment variable into archive URLs.
 func splitURLs(value string) (all []string) {

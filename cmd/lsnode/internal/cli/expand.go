@@ -3,16 +3,17 @@ package cli
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // reference matches "${NAME}" and "$${", the escape for a literal "${". It also matches malformed
 // references, so that expand can reject them.
-var reference = regexp.MustCompile(`\$\$\{|\$\{([^}]*)\}?`)
+var reference = lazyregexp.New(`\$\$\{|\$\{([^}]*)\}?`)
 
-var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+var variableName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // expand replaces each ${NAME} in text with the value of that environment variable, and each "$${" with a
 // literal "${". A malformed reference is an error. So is an unset variable, except that HOSTNAME defaults to

@@ -4,25 +4,26 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // unknownCommandError matches kong's error for an unknown command and captures the command. It does not
 // match if the error already has a suggestion.
-var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
+var unknownCommandError = lazyregexp.New(`^unexpected argument (\S+)$`)
 
 // mistypedCommand matches kong's error for an unknown command, with or without a suggestion.
-var mistypedCommand = regexp.MustCompile(`^unexpected argument ([^\s,]+)`)
+var mistypedCommand = lazyregexp.New(`^unexpected argument ([^\s,]+)`)
 
 // joinOnlyFlag matches kong's error for a flag that shows the intent to run "lsnode join".
-var joinOnlyFlag = regexp.MustCompile(`^unknown flag --(peers?|join|bootstrap-expect|witness)\b`)
+var joinOnlyFlag = lazyregexp.New(`^unknown flag --(peers?|join|bootstrap-expect|witness)\b`)
 
 // unknownFlag matches kong's error for an unknown flag, and captures the flag's name.
-var unknownFlag = regexp.MustCompile(`^unknown flag --([a-z-]+)`)
+var unknownFlag = lazyregexp.New(`^unknown flag --([a-z-]+)`)
 
 // suggest adds a hint to kong's error for an unknown command or a misplaced flag. The hint is usually the lsnode
 // command with the same meaning or a similar spelling.

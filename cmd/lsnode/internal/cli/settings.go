@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
@@ -243,7 +243,7 @@ func (s *settings) addFileLine(err error, args []string) error {
 	return fmt.Errorf("%s:%d: %w", s.path, v.line, err)
 }
 
-var leadingFlag = regexp.MustCompile(`^--[a-z][a-z-]*`)
+var leadingFlag = lazyregexp.New(`^--[a-z][a-z-]*`)
 
 // splitList splits a list at commas and removes the spaces around each element.
 func splitList(text string) []string {
@@ -254,7 +254,7 @@ func splitList(text string) []string {
 	return values
 }
 
-var nextPath = regexp.MustCompile(`\s*,\s*/`)
+var nextPath = lazyregexp.New(`\s*,\s*/`)
 
 // splitPaths splits a list of path patterns at each comma that precedes a slash. A pattern may contain other commas.
 func splitPaths(text string) []string {

@@ -4,16 +4,16 @@ package setup
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/store/storeurl"
 	"github.com/lsnode/lsnode/internal/core/traits"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // runtimeVariable matches the variables that systemd's command line, the Go runtime or its libraries read.
-var runtimeVariable = regexp.MustCompile(`^(COMMAND|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|(?i:https?_proxy|no_proxy)|` +
+var runtimeVariable = lazyregexp.New(`^(COMMAND|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|(?i:https?_proxy|no_proxy)|` +
 	`SSL_CERT_(FILE|DIR)|SSH_AUTH_SOCK|(SQLITE_)?TMPDIR|TZ|HOME|USER|PATH|LD_.*)$`)
 
 // nodeReads reports whether the node itself may depend on an environment variable. keys are the settings in use,

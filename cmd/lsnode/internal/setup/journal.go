@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // journal returns the part of the service's log that journalctl's flags select.
@@ -27,7 +28,7 @@ func withJournal(err error) error {
 }
 
 // recordTime matches the part of a log record that differs between repetitions.
-var recordTime = regexp.MustCompile(`^\{"time":"[^"]*"`)
+var recordTime = lazyregexp.New(`^\{"time":"[^"]*"`)
 
 // withLog appends the last lines of a log to err. A process that keeps failing repeats itself, so withLog quotes only the
 // last occurrence of each line.
@@ -54,7 +55,7 @@ type exitingError struct {
 }
 
 // applicationExit matches an error that ends with the message of child.Ended.
-var applicationExit = regexp.MustCompile(`(?m)(^|: )the application exited with status \d+$`)
+var applicationExit = lazyregexp.New(`(?m)(^|: )the application exited with status \d+$`)
 
 // keepsExiting returns the error for a node that has exited repeatedly since the given time.
 func keepsExiting(since time.Time) exitingError {
@@ -66,7 +67,7 @@ func keepsExiting(since time.Time) exitingError {
 }
 
 // routineLine matches the node's log records, its hint about usage, and systemd's reports about the service.
-var routineLine = regexp.MustCompile(`^(\{"|Run "lsnode|lsnode\.service: |(Start|Stopp)(ed|ing) .*lsnode)`)
+var routineLine = lazyregexp.New(`^(\{"|Run "lsnode|lsnode\.service: |(Start|Stopp)(ed|ing) .*lsnode)`)
 
 // explainExits returns an error that ends with the node's own error, or nil if the log has none. Of the remaining log, it
 // quotes only what may explain that error, such as the application's output or a stack trace.

@@ -8,10 +8,10 @@ import (
 	"errors"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 )
 
@@ -19,7 +19,7 @@ import (
 const servicePath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // literalProgram matches a command whose first word, after any "exec", needs no shell to be understood.
-var literalProgram = regexp.MustCompile(`^\s*(?:exec\s+)?([\w./][\w./+@-]*)(?:\s|;|$)`)
+var literalProgram = lazyregexp.New(`^\s*(?:exec\s+)?([\w./][\w./+@-]*)(?:\s|;|$)`)
 
 // reportMissingPrograms warns of each command whose program the service would not find. That is no error, because a
 // deploy may install the program later.

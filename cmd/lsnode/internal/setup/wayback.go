@@ -9,13 +9,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/traits"
 	"github.com/lsnode/lsnode/internal/optional/app"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -136,7 +136,7 @@ func (d *deployment) examine(ctx context.Context, failure error) failedDeploy {
 }
 
 // retryAdvice matches the part of a restart's error that no longer holds once the previous release is restored.
-var retryAdvice = regexp.MustCompile(`; lsnode keeps retrying.*`)
+var retryAdvice = lazyregexp.New(`; lsnode keeps retrying.*`)
 
 // goBack takes the way back from a failed release. It returns failure with what it has done, or [errPageNeedsPrimary].
 func (d *deployment) goBack(ctx context.Context, failure error) (err error) {

@@ -3,19 +3,19 @@ package sqldiff
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
 var (
 	// creationColumn matches the names under which frameworks store a row's creation time. Other times prove nothing,
 	// because different rows often share a deadline or an appointment.
-	creationColumn = regexp.MustCompile(`(?i)^(created(_?at|_?on)?|inserted_?at|date_?(created|joined))$`)
+	creationColumn = lazyregexp.New(`(?i)^(created(_?at|_?on)?|inserted_?at|date_?(created|joined))$`)
 	// preciseTime requires a fraction, because two primaries can each create a row within one second.
-	preciseTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d\.\d*[1-9]`)
+	preciseTime = lazyregexp.New(`^\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d\.\d*[1-9]`)
 )
 
 // creationTime is the column that has a row's creation time. That time survives edits, so it shows whether two versions

@@ -5,13 +5,13 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/internal/optional/sql/sqlscript"
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 )
 
@@ -256,4 +256,4 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 }
 
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
-var missingExtension = regexp.MustCompile("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")
+var missingExtension = lazyregexp.New("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")

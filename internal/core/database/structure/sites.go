@@ -5,15 +5,15 @@ package structure
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/quickcheck"
 )
 
 // volatile matches the parts of a finding that ordinary writes change: a cell's index in its page, and the bounds of the
 // page's content.
-var volatile = regexp.MustCompile(` cell \d+| right child| \d+\.\.\d+`)
+var volatile = lazyregexp.New(` cell \d+| right child| \d+\.\.\d+`)
 
 // siteOf returns a description of one finding that stays the same while the damage does.
 func siteOf(finding string) string {

@@ -2,12 +2,12 @@ package child
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/internal/sys/proctree"
 )
 
@@ -122,10 +122,10 @@ func setsPipefail(args []string) bool {
 }
 
 // commandOption matches the option -c, alone or combined as in "-lc", and its long form for su.
-var commandOption = regexp.MustCompile(`^(-[a-zA-Z]*c[a-zA-Z]*|--command)$`)
+var commandOption = lazyregexp.New(`^(-[a-zA-Z]*c[a-zA-Z]*|--command)$`)
 
 // settingOption matches a shell's option that takes the name of a setting, as in "-o pipefail" or "-O extglob".
-var settingOption = regexp.MustCompile(`^[-+][a-zA-Z]*[oO][a-zA-Z]*$`)
+var settingOption = lazyregexp.New(`^[-+][a-zA-Z]*[oO][a-zA-Z]*$`)
 
 // innerCommand returns the command that a simple command passes to a further shell, or the zero value. Launchers such as
 // env or sudo may precede that shell.
@@ -153,12 +153,12 @@ func innerCommand(args []string) shellCommand {
 
 // These patterns match a backslash that the shell removes, together with the character that it protects.
 var (
-	unquotedEscape = regexp.MustCompile(`\\(.)`)
-	quotedEscape   = regexp.MustCompile("\\\\([$`\"\\\\])")
+	unquotedEscape = lazyregexp.New(`\\(.)`)
+	quotedEscape   = lazyregexp.New("\\\\([$`\"\\\\])")
 )
 
 // unquote returns the text that a program receives for a word. The result of an expansion is unknown, so it becomes "_".
-func unquote(parts []syntax.WordPart, escape *regexp.Regexp) string {
+func unquote(parts []syntax.WordPart, escape *lazyregexp.Regexp) string {
 	var text strings.Builder
 	for _, part := range parts {
 		switch part := part.(type) {

@@ -3,12 +3,13 @@ package once
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
 // interpreterName matches the programs that only run other files, with an optional version.
-var interpreterName = regexp.MustCompile(`^(env|(ba|da|z)?sh|sqlite|python|pypy|uv|poetry|pipenv|ruby|bundle|rake|` +
+var interpreterName = lazyregexp.New(`^(env|(ba|da|z)?sh|sqlite|python|pypy|uv|poetry|pipenv|ruby|bundle|rake|` +
 	`node|nodejs|npm|npx|pnpm|yarn|bun|deno|php|composer|perl|java|dotnet)[0-9.]*$`)
 
 // isHostProgram reports whether path is an interpreter outside the release in dir, or a launcher that a package

@@ -12,10 +12,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -131,7 +131,7 @@ func Published(req api.Once) (release, withoutTool string) {
 }
 
 // scriptName matches the path of a script inside shell or SQL text.
-var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
+var scriptName = lazyregexp.New(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
 
 // The unhashed method looks for a script that the command mentions but that is missing from the release's
 // checksum. It returns the script's name, or "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.

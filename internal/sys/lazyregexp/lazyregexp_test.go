@@ -1,0 +1,12 @@
+package lazyregexp
+
+import "testing"
+
+func TestInvalidExpressionPanicsInTestsWithoutUse(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("New accepted an invalid expression")
+		}
+	}()
+	New(`(`)
+}
