@@ -81,6 +81,9 @@ func find(name string) row {
 	return row{}
 }
 
+// Known reports whether the table has a row for a setting.
+func Known(name string) bool { return find(name).name != "" }
+
 // Has reports whether a setting has at least one of the traits. It is false for an unknown name.
 func Has(name string, traits Trait) bool { return find(name).traits&traits != 0 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/alecthomas/kong"
@@ -65,7 +66,7 @@ type cli struct {
 	Man        manCmd        `cmd:"" hidden:"" help:"Write the man pages, for packages."`
 	Guard      guardCmd      `cmd:"" hidden:"" help:"Run the guard, which fences a node's databases if the node cannot."`
 	SQLWorker  sqlWorkerCmd  `cmd:"" hidden:"" name:"sql-worker" help:"Run the process that executes clients' SQL for a node."`
-	DemoApp    demoAppCmd    `cmd:"" hidden:"" help:"Run the demo's writer or reader." passthrough:""`
+	DemoApp    demoAppCmd    `cmd:"" hidden:"" name:"demo-app" help:"Run the demo's writer or reader." passthrough:""`
 	Version    versionCmd    `cmd:"" help:"Show the version."`
 }
 
@@ -148,9 +149,9 @@ type parsed struct {
 	cli *cli
 }
 
-// parser returns a parser that stores the command line in c.
-func (a *app) parser(c *cli) (*kong.Kong, error) {
-	parser, err := kong.New(c, append(unitMappers(),
+// parser returns a parser that stores the command line in c. Without further options, it knows all commands.
+func (a *app) parser(c *cli, options ...kong.Option) (*kong.Kong, error) {
+	parser, err := kong.New(c, append(slices.Concat(options, unitMappers()),
 		kong.KindMapper(reflect.String, kong.MapperFunc(decodeString)),
 		kong.Name("lsnode"),
 		kong.Description("SQLite replication with automatic failover, read replicas and continuous backup."),
@@ -181,14 +182,14 @@ func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 		return "", nil, usageError{err}
 	}
 	var c cli
-	parser, err := a.parser(&c)
+	parser, err := a.parser(&c, onlyCommandOf(args))
 	if err != nil {
 		return "", nil, err
 	}
 	if command, err := checkSingleDash(parser.Model, args); err != nil {
 		return command, nil, err
 	}
-	if err := a.settings.load(args, parser.Model); err != nil {
+	if err := a.settings.load(args); err != nil {
 		return "", nil, usageError{err}
 	}
 	read, err := parser.Parse(args)
@@ -219,7 +220,7 @@ func commandOf(ctx *kong.Context) string {
 // variable, it appends the variable's name. It also appends that flag's default value if kong would not show
 // it.
 func formatHelp(v *kong.Value) string {
-	if v.Flag == nil || !configurable(v.Flag) {
+	if v.Flag == nil || !configurable(v.Flag.Name) {
 		return v.Help
 	}
 	help := v.Help

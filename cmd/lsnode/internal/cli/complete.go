@@ -185,13 +185,13 @@ type completeCmd struct {
 
 // Run implements "lsnode complete", which the completion scripts call. It prints one candidate per line,
 // followed by a tab and its description.
-func (c *completeCmd) Run(a *app, k *kong.Kong) error {
+func (c *completeCmd) Run(a *app) error {
 	words := c.Words
 	if len(words) > 0 && words[0] == "--" {
 		words = words[1:]
 	}
 	var b strings.Builder
-	for _, found := range completeWords(k.Model, words) {
+	for _, found := range completeWords(wholeModel(), words) {
 		fmt.Fprintf(&b, "%s\t%s\n", found.word, found.help)
 	}
 	_, err := fmt.Fprint(a.out, b.String())

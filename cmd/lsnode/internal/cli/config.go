@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/alecthomas/kong"
-
 	"github.com/lsnode/lsnode/internal/optional/proxy/pathpattern"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
@@ -31,7 +29,7 @@ type configCheckCmd struct {
 }
 
 // Run implements "lsnode config check".
-func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
+func (c *configCheckCmd) Run(a *app) error {
 	c.File = cmp.Or(c.File, a.settings.path, a.installed.config)
 	environ := a.settings.environ
 	if c.File == a.installed.config {
@@ -43,7 +41,7 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 	}
 	// "lsnode config check" is stricter than a running node. It reports unused keys and paths that start with
 	// "~" as errors. A node only warns about them, so that files written for earlier versions keep working.
-	mistakes := append(checked.settings.unusedKeys(k.Model, checked.command, "run", "join"), checked.settings.homePaths()...)
+	mistakes := append(checked.settings.unusedKeys(wholeModel(), checked.command, "run", "join"), checked.settings.homePaths()...)
 	if len(mistakes) > 0 {
 		return errors.Join(errors.New(strings.Join(mistakes, "\n")), err)
 	}

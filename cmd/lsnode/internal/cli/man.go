@@ -16,9 +16,9 @@ type manCmd struct {
 
 // Run implements "lsnode man", which is used for packaging. From the help texts, it generates an overview page
 // and one page for each command that is not hidden.
-func (c *manCmd) Run(a *app, k *kong.Kong) error {
-	pages := map[string]string{"lsnode": overviewPage(k.Model)}
-	for _, n := range k.Model.Leaves(true) {
+func (c *manCmd) Run(a *app) error {
+	pages := map[string]string{"lsnode": overviewPage(wholeModel())}
+	for _, n := range wholeModel().Leaves(true) {
 		pages["lsnode-"+strings.ReplaceAll(n.Path(), " ", "-")] = commandPage(n)
 	}
 	if err := os.MkdirAll(c.Dir, 0o755); err != nil {

@@ -32,7 +32,7 @@ func suggest(err error, model *kong.Application, at *kong.ParseError) error {
 		return fmt.Errorf(`%s; to form a cluster with other nodes, use "lsnode join" instead of "lsnode run"`, flag)
 	}
 	if flag := unknownFlag.FindStringSubmatch(err.Error()); flag != nil && at != nil && at.Context != nil {
-		if n := cmp.Or(at.Context.Selected(), model.Node); len(n.Children) > 0 && slices.Contains(flagNames(model), flag[1]) {
+		if n := cmp.Or(at.Context.Selected(), model.Node); len(n.Children) > 0 && slices.Contains(settingNames(), flag[1]) {
 			return fmt.Errorf("%s; put flags after the command, as in \"%s COMMAND --%s\"", flag[0], n.FullPath(), flag[1])
 		}
 	}

@@ -45,8 +45,8 @@ func envName(flag string) string {
 
 // configurable reports whether a flag can be set in the environment or the configuration file. A variable
 // LSNODE_CLUSTER must not change the meaning of a container's health check.
-func configurable(flag *kong.Flag) bool {
-	return flag.Name != "help" && flag.Name != "version" && flag.Name != "cluster"
+func configurable(flag string) bool {
+	return flag != "help" && flag != "version" && flag != "cluster"
 }
 
 // env returns the value of an environment variable, or "" if fileOnly is set. Callers treat an empty
@@ -70,7 +70,7 @@ func (s *settings) flagVariable(flag string) string {
 
 // load reads the configuration file named by --config or LSNODE_CONFIG, if any. Each key in the file must be a
 // flag of some command. Client-only builds skip that check, because they lack the commands that run a node.
-func (s *settings) load(args []string, model *kong.Application) error {
+func (s *settings) load(args []string) error {
 	s.path = cmp.Or(configPath(args), s.env(envName("config")))
 	if s.path == "" {
 		return nil
@@ -79,7 +79,7 @@ func (s *settings) load(args []string, model *kong.Application) error {
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	s.file, err = parseFile(s.path, body, flagNames(model), s.environ, s.skip...)
+	s.file, err = parseFile(s.path, body, s.environ, s.skip...)
 	return err
 }
 
@@ -100,23 +100,10 @@ func configPath(args []string) string {
 	return path
 }
 
-// flagNames returns the valid keys of a configuration file, sorted.
-func flagNames(model *kong.Application) []string {
-	var names []string
-	_ = kong.Visit(model, func(n kong.Visitable, next kong.Next) error { // the visitor never returns an error
-		if flag, ok := n.(*kong.Flag); ok && configurable(flag) && flag.Name != "config" {
-			names = append(names, flag.Name)
-		}
-		return next(nil)
-	})
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
 // parseFile parses a YAML mapping from keys to scalars or lists of scalars, and replaces ${NAME} in each
 // value with that variable from environ. An error about a key or value includes the path and the line number.
 // Keys on the lines in skip are ignored.
-func parseFile(path, body string, known, environ []string, skip ...int) (map[string]fileValue, error) {
+func parseFile(path, body string, environ []string, skip ...int) (map[string]fileValue, error) {
 	root, err := parseMapping(path, body)
 	if err != nil {
 		return nil, err
@@ -128,8 +115,8 @@ func parseFile(path, body string, known, environ []string, skip ...int) (map[str
 			continue
 		}
 		// A client-only build lacks the flags of "run" and "join", so it must accept unknown keys.
-		if !slices.Contains(known, key.Value) && !onlyClient {
-			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, didYouMean(key.Value, known))
+		if !onlyClient && !isSetting(key.Value) {
+			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, didYouMean(key.Value, settingNames()))
 		}
 		if first, ok := values[key.Value]; ok {
 			return nil, fmt.Errorf("%s:%d: duplicate key %q, first set on line %d", path, key.Line, key.Value, first.line)
@@ -194,7 +181,7 @@ func (s *settings) Validate(*kong.Application) error { return nil }
 // Resolve implements [kong.Resolver]. It returns a []any for a list of strings, a string for any other
 // flag, or nil if neither the environment nor the file sets the flag.
 func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any, error) {
-	if !configurable(flag) {
+	if !configurable(flag.Name) {
 		return nil, nil
 	}
 	list := flag.Target.Kind() == reflect.Slice
@@ -275,17 +262,16 @@ func toAnySlice(values []string) []any {
 
 // misspelledVariables returns a warning for each LSNODE_ variable that resembles a setting but is not one.
 // Such variables are not errors, because other software, such as Kubernetes, also uses this prefix.
-func (s *settings) misspelledVariables(model *kong.Application) []string {
-	known := append(flagNames(model), "config")
+func (s *settings) misspelledVariables() []string {
 	var warnings []string
 	for _, entry := range s.environ {
 		name, _, _ := strings.Cut(entry, "=")
 		flag, ours := strings.CutPrefix(name, envName(""))
 		flag = strings.ToLower(strings.ReplaceAll(flag, "_", "-"))
-		if !ours || slices.Contains(known, flag) {
+		if !ours || flag == "config" || isSetting(flag) {
 			continue
 		}
-		if near := nearest(flag, known); near != "" {
+		if near := nearest(flag, append(settingNames(), "config")); near != "" {
 			warnings = append(warnings, fmt.Sprintf("unknown environment variable %s is ignored; did you mean %s?",
 				name, envName(near)))
 		}

@@ -61,7 +61,7 @@ func settingsPage(t *testing.T) string {
 	seen := map[string]bool{}
 	add := func(flags []*kong.Flag, only string) {
 		for _, f := range flags {
-			if seen[f.Name] || f.Hidden || !configurable(f) {
+			if seen[f.Name] || f.Hidden || !configurable(f.Name) {
 				continue
 			}
 			seen[f.Name] = true

@@ -80,7 +80,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if os.Getuid() != 0 {
 		return errors.New("setup requires root; run it with sudo")
 	}
-	return a.withService(k, func(s *setup.Service) error {
+	return a.withService(func(s *setup.Service) error {
 		switch {
 		case toFile:
 			return s.ExportTo(a.ctx, c.Output)
@@ -122,8 +122,8 @@ func hasOtherThan(names []string, known ...string) bool {
 }
 
 // withService reads the installed service, calls use, and removes the service's secrets from its error.
-func (a *app) withService(k *kong.Context, use func(*setup.Service) error) error {
-	s, err := setup.Open("/", a.setupCLI(flagNames(k.Model)))
+func (a *app) withService(use func(*setup.Service) error) error {
+	s, err := setup.Open("/", a.setupCLI())
 	if err != nil {
 		return fmt.Errorf("read the current setup: %w", err)
 	}
@@ -135,11 +135,11 @@ func (a *app) withService(k *kong.Context, use func(*setup.Service) error) error
 }
 
 // setupCLI returns the parts of the command line that package setup needs.
-func (a *app) setupCLI(flags []string) setup.CLI {
+func (a *app) setupCLI() setup.CLI {
 	return setup.CLI{
-		Flags: flags, EnvName: envName, Ready: checkReady, Out: a.out, Messagef: a.messagef, Printable: printableError,
+		Flags: settingNames(), EnvName: envName, Ready: checkReady, Out: a.out, Messagef: a.messagef, Printable: printableError,
 		Parse: func(text string, environ []string) (map[string][]string, error) {
-			file, err := parseFile(setup.ConfigFile, text, flags, environ)
+			file, err := parseFile(setup.ConfigFile, text, environ)
 			values := map[string][]string{}
 			for key, v := range file {
 				values[key] = v.values
@@ -248,11 +248,12 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 // parseVariable implements [setup.CLI.ParseVariable] with the parser of the command line.
 func parseVariable(name, value string) []string {
 	a := &app{settings: &settings{environ: []string{envName(name) + "=" + value}}}
-	parser, err := a.parser(new(cli))
+	args := []string{"setup"}
+	parser, err := a.parser(new(cli), onlyCommandOf(args))
 	if err != nil {
 		return []string{value}
 	}
-	if k, err := parser.Parse([]string{"setup"}); err == nil {
+	if k, err := parser.Parse(args); err == nil {
 		for _, flag := range k.Flags() {
 			if flag.Name == name {
 				return settingOf(flag).Values

@@ -23,11 +23,11 @@ func TestEveryFlagOfANodeHasOneRowOfTraits(t *testing.T) {
 	rows := traits.All()
 	for _, flag := range flags {
 		if !slices.Contains(rows, flag) {
-			t.Errorf("--%s has no row in node/internal/traits/table.go", flag)
+			t.Errorf("--%s has no row in internal/core/traits/table.go", flag)
 		}
 	}
 	for i, name := range rows {
-		isClientFlag := traits.Has(name, traits.Client) && slices.Contains(flagNames(model), name)
+		isClientFlag := traits.Has(name, traits.Client) && slices.Contains(settingNames(), name)
 		if !slices.Contains(flags, name) && !isClientFlag {
 			t.Errorf("the row %s belongs to no flag", name)
 		}
