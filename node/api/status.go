@@ -194,7 +194,7 @@ type Database struct {
 	Progress *Progress `json:"progress,omitempty"`
 	// Changes is the status of the database's log of row changes on this node. It is omitted if the node has no
 	// such log.
-	Changes *ChangeLog `json:"changes,omitempty"`
+	Changes *ChangesList `json:"changes,omitempty"`
 }
 
 // Progress is the progress of seeding or repairing a replica.
@@ -295,12 +295,12 @@ type Archive struct {
 	Encrypted bool              `json:"encrypted,omitempty"`
 	Databases []ArchiveDatabase `json:"databases"`
 	// Reason explains why State is unknown, or why the archive as a whole is failing. If the archive has
-	// several destinations, Reason is empty and each entry of Destinations has its own.
+	// several destinations, Reason is empty and each entry of Places has its own.
 	Reason string `json:"reason,omitempty"`
-	// Destinations lists the destinations if the archive has more than one. In that case URL is the first
+	// Places lists the destinations if the archive has more than one. In that case URL is the first
 	// destination's, State is the worst state among them, and each database's progress is that of the
 	// destination that is furthest ahead.
-	Destinations []ArchiveDestination `json:"places,omitempty"`
+	Places []ArchivePlace `json:"places,omitempty"`
 	// Vote is the status of the archive as a tiebreaking voter between two hosts. It is nil if that feature is
 	// neither configured nor possible for this cluster.
 	Vote *ArchiveVote `json:"vote,omitempty"`
@@ -343,8 +343,8 @@ type ArchiveVote struct {
 	Error   string `json:"error,omitempty"`
 }
 
-// ArchiveDestination is the status of one destination of an archive that has several.
-type ArchiveDestination struct {
+// ArchivePlace is the status of one destination of an archive that has several.
+type ArchivePlace struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
 	Databases []ArchiveDatabase `json:"databases"`

@@ -189,7 +189,7 @@ func (w *world) reload(sinks ...sink) {
 }
 
 // changeLog returns the status of the first database's change log on the primary.
-func (w *world) changeLog() (*api.ChangeLog, error) {
+func (w *world) changeLog() (*api.ChangesList, error) {
 	st, err := w.client(w.primary).Status(w.ctx)
 	if err != nil || len(st.Databases) == 0 || st.Databases[0].Changes == nil {
 		return nil, cmp.Or(err, errors.New("no change log"))

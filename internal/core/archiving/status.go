@@ -30,16 +30,16 @@ func (a *Archives) Status(now time.Time) api.Archive {
 }
 
 // destinationStatus describes each destination.
-func (a *Archives) destinationStatus(now time.Time) []api.ArchiveDestination {
+func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	session := a.Role.Session()
 	if session == nil || session.Archiver == nil {
 		return a.reportedStatus(session != nil, now)
 	}
-	var places []api.ArchiveDestination
+	var places []api.ArchivePlace
 	databases := a.Databases.All()
 	for _, s := range a.destinations {
 		v := a.accesses[s.index].Load().verdict(uint64(session.Epoch))
-		places = append(places, api.ArchiveDestination{URL: s.url, State: v.State, Reason: v.Reason,
+		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason,
 			Retention: s.retainer.Load().status(), Databases: slices.Grow([]api.ArchiveDatabase(nil), len(databases))})
 	}
 	interval := a.Policy().Segment
@@ -59,7 +59,7 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchiveDestination {
 
 // noteNotCreated names a configured database that has no file, because its path may be mistyped. An archive to which
 // no database can be written is not known to work.
-func (a *Archives) noteNotCreated(places []api.ArchiveDestination, databases []*database.Database) {
+func (a *Archives) noteNotCreated(places []api.ArchivePlace, databases []*database.Database) {
 	at := slices.IndexFunc(databases, func(d *database.Database) bool {
 		return d.Progress.NotCreated() && a.Databases.Explicit(d.Name)
 	})
@@ -78,7 +78,7 @@ func (a *Archives) noteNotCreated(places []api.ArchiveDestination, databases []*
 // reportedStatus returns the status of each archive destination when this node is not archiving. A follower
 // relies on the primary's reports. If this node is the primary, its archiver has failed to start, so every
 // destination is shown as failing.
-func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchiveDestination) {
+func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
 	// Read the list once, because CombineStatus needs the same databases for every destination.
 	databases := a.Databases.All()
@@ -88,7 +88,7 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 		if primary {
 			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving; see its log for the cause"}
 		}
-		place := api.ArchiveDestination{URL: s.url, State: v.State, Reason: v.Reason, Retention: v.Retention}
+		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason, Retention: v.Retention}
 		policy := a.Policy()
 		for _, d := range databases {
 			var report archiver.Report
@@ -133,7 +133,7 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		db.BacklogSeconds = age.Seconds()
 	}
 	switch {
-	case errors.Is(s.Err, api.ErrFewReplicas): // The commits wait for another host, which may be restarting.
+	case errors.Is(s.Err, api.ErrFewCopies): // The commits wait for another host, which may be restarting.
 		db.Error = s.Err.Error()
 		return db, api.ArchiveLagging
 	case s.Err != nil:

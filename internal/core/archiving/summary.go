@@ -11,13 +11,13 @@ import (
 // CombineStatus merges the statuses of the destinations, given in configuration order, into the status of
 // the archive. A database's progress is that of the most advanced destination, because it can be restored
 // that far. The overall state is that of the worst destination, because that one needs attention.
-func CombineStatus(places []api.ArchiveDestination) api.Archive {
+func CombineStatus(places []api.ArchivePlace) api.Archive {
 	first := places[0]
 	if len(places) == 1 {
 		return api.Archive{URL: first.URL, State: first.State, Reason: first.Reason, Databases: first.Databases,
 			Retention: first.Retention}
 	}
-	all := api.Archive{URL: first.URL, State: first.State, Destinations: places, Retention: first.Retention}
+	all := api.Archive{URL: first.URL, State: first.State, Places: places, Retention: first.Retention}
 	for _, p := range places[1:] {
 		if p.Retention != nil && p.Retention.Held {
 			all.Retention = p.Retention
@@ -36,7 +36,7 @@ func CombineStatus(places []api.ArchiveDestination) api.Archive {
 
 // AddDatabaseStatus adds a database in the given state to a destination's status. If that state is worse
 // than the destination's, it replaces the destination's state and clears the old reason.
-func AddDatabaseStatus(p *api.ArchiveDestination, db api.ArchiveDatabase, state api.ArchiveState) {
+func AddDatabaseStatus(p *api.ArchivePlace, db api.ArchiveDatabase, state api.ArchiveState) {
 	if worse(p.State, state) != p.State {
 		p.Reason = ""
 	}
@@ -52,7 +52,7 @@ func worse(a, b api.ArchiveState) api.ArchiveState {
 }
 
 // combineDatabaseStatus merges the statuses of one database. rows has one entry per destination.
-func combineDatabaseStatus(places []api.ArchiveDestination, rows []api.ArchiveDatabase) api.ArchiveDatabase {
+func combineDatabaseStatus(places []api.ArchivePlace, rows []api.ArchiveDatabase) api.ArchiveDatabase {
 	// TXIDs are fixed-width hexadecimal or empty, so they can be compared as strings.
 	best := slices.MaxFunc(rows, func(a, b api.ArchiveDatabase) int {
 		return cmp.Or(cmp.Compare(a.TXID, b.TXID), cmp.Compare(b.Backlog, a.Backlog))

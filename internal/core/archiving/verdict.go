@@ -117,7 +117,7 @@ func unknown(reason string) verdict { return verdict{State: api.ArchiveUnknown, 
 
 // summarize reduces a destination's full status to the state, reason and errors that the primary sends to
 // other nodes.
-func summarize(p api.ArchiveDestination) verdict {
+func summarize(p api.ArchivePlace) verdict {
 	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Retention: p.Retention,
 		Errors: map[string]string{}, Warnings: map[string]string{}}
 	for _, db := range p.Databases {

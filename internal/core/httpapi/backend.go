@@ -20,7 +20,7 @@ type Backend interface {
 	Ready() error
 
 	// Wait blocks until the commit at pos is visible to readers of the local database. Errors:
-	// ErrUnknownDatabase, ErrCommitLost, ErrUnconfirmed if the commit is too old to tell, or ctx.Err() if the
+	// ErrUnknownDatabase, ErrLineLost, ErrUnconfirmed if the commit is too old to tell, or ctx.Err() if the
 	// deadline passes first.
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 
@@ -30,7 +30,7 @@ type Backend interface {
 	//
 	//   - ctx.Err(), if the deadline passes first.
 	//   - ErrUnconfirmed, if this node stops being primary first.
-	//   - ErrFewReplicas, without waiting for the deadline, if too few replicas are reachable.
+	//   - ErrFewCopies, without waiting for the deadline, if too few replicas are reachable.
 	Sync(ctx context.Context, db string) (api.Synced, error)
 
 	// Archived blocks until everything committed to the database before the call is in the archive. Errors:

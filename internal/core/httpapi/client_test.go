@@ -63,7 +63,7 @@ func TestClientErrors(t *testing.T) {
 	for _, tt := range []struct {
 		code int
 		is   error
-	}{{410, api.ErrCommitLost}, {409, api.ErrRefused}, {504, context.DeadlineExceeded}} {
+	}{{410, api.ErrLineLost}, {409, api.ErrRefused}, {504, context.DeadlineExceeded}} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			writeError(w, tt.code, "said so")
 		}))

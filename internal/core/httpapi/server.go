@@ -292,11 +292,11 @@ func writeError(w http.ResponseWriter, code int, text string) {
 // statusCodeOf returns the HTTP status code for a backend error.
 func statusCodeOf(err error) int {
 	switch {
-	case errors.Is(err, api.ErrNoPrimary), errors.Is(err, api.ErrNotServed), errors.Is(err, api.ErrFewReplicas):
+	case errors.Is(err, api.ErrNoPrimary), errors.Is(err, api.ErrNotServed), errors.Is(err, api.ErrFewCopies):
 		return http.StatusServiceUnavailable
 	case errors.Is(err, api.ErrNotPrimary):
 		return http.StatusMisdirectedRequest
-	case errors.Is(err, api.ErrCommitLost):
+	case errors.Is(err, api.ErrLineLost):
 		return http.StatusGone
 	case errors.Is(err, api.ErrUnknownDatabase), errors.Is(err, api.ErrUnknownNode):
 		return http.StatusNotFound

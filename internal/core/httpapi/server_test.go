@@ -200,7 +200,7 @@ func TestWait(t *testing.T) {
 	b := &fakeBackend{wait: func(ctx context.Context, db string, got walstream.Position) error {
 		switch {
 		case db == "gone":
-			return fmt.Errorf("wait for gone: %w", api.ErrCommitLost)
+			return fmt.Errorf("wait for gone: %w", api.ErrLineLost)
 		case db == "slow":
 			<-ctx.Done()
 			return fmt.Errorf("wait for slow: %w", ctx.Err())

@@ -27,12 +27,12 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 func normalised(s api.Status) api.Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
-	for i, p := range s.Archive.Destinations {
+	for i, p := range s.Archive.Places {
 		// Replace a nil p.Databases with an empty slice, so that it is not encoded as null. Do not assign
 		// unconditionally. An already normalized status may be shared with other goroutines, and writing to it
 		// would be a data race.
 		if p.Databases == nil {
-			s.Archive.Destinations[i].Databases = []api.ArchiveDatabase{}
+			s.Archive.Places[i].Databases = []api.ArchiveDatabase{}
 		}
 	}
 	s.Archive.State = cmp.Or(s.Archive.State, api.ArchiveOff)

@@ -36,7 +36,7 @@ func status() api.Status {
 		Archive: api.Archive{State: api.ArchiveLagging, Retention: &api.ArchiveRetention{Seconds: 3600, Held: true}, Databases: []api.ArchiveDatabase{
 			{Name: "app", TXID: "0000000000000100", At: "2026-05-06T07:08:09.5Z", Backlog: 35, BacklogBytes: 70_000, BacklogSeconds: 12.5,
 				ProvenAt: "2026-05-06T07:08:00Z", TestedAt: "2026-05-01T02:03:04Z"},
-		}, Destinations: []api.ArchiveDestination{
+		}, Places: []api.ArchivePlace{
 			{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{{Name: "app", Backlog: 291, BacklogSeconds: 600}}},
 			{URL: "file:///b", State: api.ArchiveLagging, Databases: []api.ArchiveDatabase{{Name: "app", TXID: "0000000000000100", Backlog: 35, BacklogSeconds: 12.5}}},
 		}},

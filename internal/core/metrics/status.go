@@ -219,7 +219,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, db := range st.Archive.Databases {
 		c.collectArchive(db, set)
 	}
-	for _, p := range st.Archive.Destinations {
+	for _, p := range st.Archive.Places {
 		c.collectDestination(p, set)
 	}
 	if vote := st.Archive.Vote; vote != nil {
@@ -311,7 +311,7 @@ func (c *statusCollector) collectArchive(db api.ArchiveDatabase, set gauges) {
 	set(c.backlogAge, db.BacklogSeconds, db.Name)
 }
 
-func (c *statusCollector) collectDestination(p api.ArchiveDestination, set gauges) {
+func (c *statusCollector) collectDestination(p api.ArchivePlace, set gauges) {
 	for _, state := range archiveStates {
 		set(c.destState, boolToFloat(p.State == state), p.URL, string(state))
 	}

@@ -146,7 +146,7 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		} else if proxied(r.Config, name) {
 			err = r.WaitVisible(ctx, name, pos)
 		}
-		if errors.Is(err, api.ErrCommitLost) || errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrUnknownDatabase) {
+		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrUnknownDatabase) {
 			// This replica cannot catch up with what the client has seen: the commit was lost or is too old to tell, or
 			// the database is unknown here. ErrLost sends the client's request to the primary instead.
 			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)

@@ -87,7 +87,7 @@ func (w *syncWindow) confirm(ctx context.Context, c database.Commit) error {
 		return nil
 	}
 	if _, err := barrier.Wait(ctx, w.term.Ctx, c.Database, c.Position); err != nil {
-		if w.acceptsOneCopy() && errors.Is(err, api.ErrFewReplicas) {
+		if w.acceptsOneCopy() && errors.Is(err, api.ErrFewCopies) {
 			return nil
 		}
 		return fmt.Errorf("wait for a majority to store an earlier commit of %s: %w", c.Database, err)

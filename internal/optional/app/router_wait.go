@@ -65,6 +65,6 @@ func (w *syncWindow) oneCopySuffices() bool {
 // unless the host was silent before.
 func (w *syncWindow) confirmsOneCopy(err error) bool {
 	failed, ok := errors.AsType[*api.NotSynced](err)
-	return ok && w.acceptsOneCopy() && errors.Is(err, api.ErrFewReplicas) &&
+	return ok && w.acceptsOneCopy() && errors.Is(err, api.ErrFewCopies) &&
 		w.term.Barrier.DurablePosition(w.Cluster.Self(), failed.Database).Compare(failed.Position) >= 0
 }

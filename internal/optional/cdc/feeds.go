@@ -153,7 +153,7 @@ func (f *Feeds) Status(all []api.Database) {
 	for i := range all {
 		if k := f.lookup(all[i].Name); k != nil {
 			s := k.State()
-			all[i].Changes = &api.ChangeLog{Error: s.Err, Bytes: s.Bytes, Receivers: f.receiversOf(all[i].Name)}
+			all[i].Changes = &api.ChangesList{Error: s.Err, Bytes: s.Bytes, Receivers: f.receiversOf(all[i].Name)}
 			if !s.At.IsZero() {
 				all[i].Changes.Bookmark, all[i].Changes.TXID, all[i].Changes.Since = s.At.Bookmark(), s.At.TXID.String(),
 					s.Since.UTC().Truncate(time.Second)

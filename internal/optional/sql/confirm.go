@@ -100,7 +100,7 @@ func (s *Service) survived(ctx context.Context, name string, after walstream.TXI
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	err := s.WaitVisible(ctx, name, at)
-	if errors.Is(err, api.ErrCommitLost) {
+	if errors.Is(err, api.ErrLineLost) {
 		return survivalBefore(s.Cluster.State().Timeline(), name, after, at), nil
 	}
 	if errors.Is(err, api.ErrUnconfirmed) {

@@ -79,14 +79,14 @@ func testTwoDestinations(t *testing.T) {
 	b.wantArchived(strings.Join(committed, " "))
 	n.waitFor("word of the one that is away", func() bool {
 		s := n.status().Archive
-		return s.State == api.ArchiveFailing && len(s.Destinations) == 2 && s.Destinations[0].State == api.ArchiveFailing && s.Destinations[1].State == api.ArchiveOK &&
-			s.Databases[0].TXID == s.Destinations[1].Databases[0].TXID && s.Databases[0].Backlog == 0
+		return s.State == api.ArchiveFailing && len(s.Places) == 2 && s.Places[0].State == api.ArchiveFailing && s.Places[1].State == api.ArchiveOK &&
+			s.Databases[0].TXID == s.Places[1].Databases[0].TXID && s.Databases[0].Backlog == 0
 	})
 	back()
 	commit()
 	n.waitFor("both have all", func() bool {
 		s := n.status().Archive
-		return s.State == api.ArchiveOK && s.Destinations[0].Databases[0].Backlog == 0 && s.Destinations[1].Databases[0].Backlog == 0
+		return s.State == api.ArchiveOK && s.Places[0].Databases[0].Backlog == 0 && s.Places[1].Databases[0].Backlog == 0
 	})
 	n.stop()
 	for _, place := range []*testArchive{a, b} {
@@ -117,7 +117,7 @@ func testRotationWaitsForAllDestinations(t *testing.T) {
 	for i := range 2 {
 		n.waitFor("both places are the cluster's", func() bool {
 			s := n.status().Archive
-			return len(s.Destinations) == 2 && len(s.Destinations[i].Databases) == 1 && s.Destinations[i].Databases[0].TXID != ""
+			return len(s.Places) == 2 && len(s.Places[i].Databases) == 1 && s.Places[i].Databases[0].TXID != ""
 		})
 	}
 	back := b.makeUnavailable()
@@ -187,7 +187,7 @@ func TestBootstrapFromDestinations(t *testing.T) {
 			back()
 			if tt.says != "" {
 				n.stopMayFail = true
-				n.waitFor("a refusal", func() bool { return strings.Contains(n.status().Archive.Destinations[0].Reason, tt.says) })
+				n.waitFor("a refusal", func() bool { return strings.Contains(n.status().Archive.Places[0].Reason, tt.says) })
 				if _, err := a.client(n).RotateToken(t.Context(), api.Rotate{}, 5*time.Second); err == nil {
 					t.Error("the token was rotated")
 				}
@@ -288,7 +288,7 @@ func TestRecoveredNodeRecognizesItsOldAddress(t *testing.T) {
 		testenv.Must(t, err)
 		n.waitFor("both destinations", func() bool { // an archived sync needs only one
 			s := n.status().Archive
-			return s.State == api.ArchiveOK && s.Destinations[0].Databases[0].TXID >= synced.TXID && s.Destinations[1].Databases[0].TXID >= synced.TXID
+			return s.State == api.ArchiveOK && s.Places[0].Databases[0].TXID >= synced.TXID && s.Places[1].Databases[0].TXID >= synced.TXID
 		})
 		n.stop()
 	}

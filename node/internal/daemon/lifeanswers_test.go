@@ -201,9 +201,9 @@ func (e *examiner) askWait(h *lifeHost, b lifeBookmark) {
 	e.ask(3*time.Second, func(ctx context.Context) { err = n.Wait(ctx, b.db.name, b.at) }, func() {
 		switch {
 		case b.db.doomed:
-		case errors.Is(err, api.ErrCommitLost) && b.synced:
+		case errors.Is(err, api.ErrLineLost) && b.synced:
 			e.wrong("wait", "%s calls the synced commit %d of %s lost: %v", h, b.commit.id, b.db.name, err)
-		case errors.Is(err, api.ErrCommitLost):
+		case errors.Is(err, api.ErrLineLost):
 			e.claimLost(h, b)
 		case err == nil && b.synced && n == h.node():
 			if at := e.peek(b.db, h); at != nil && !at.includes(b.commit) {
@@ -214,7 +214,7 @@ func (e *examiner) askWait(h *lifeHost, b lifeBookmark) {
 	if term := e.term; !b.synced && e.rand.IntN(4) == 0 {
 		e.pending = append(e.pending, func() bool {
 			other := draw(e.rand, e.where(func(h *lifeHost) bool { return h.node() != nil && !h.cfg.Witness })...)
-			if e.term != term && other != nil && errors.Is(waitBriefly(other.node(), b), api.ErrCommitLost) {
+			if e.term != term && other != nil && errors.Is(waitBriefly(other.node(), b), api.ErrLineLost) {
 				e.claimLost(other, b)
 			}
 			return e.term != term && time.Since(e.changedAt) > time.Second

@@ -98,7 +98,7 @@ func TestWaitFailsForACommitThatTheSuccessorLacks(t *testing.T) {
 		l.repair()
 		var err error
 		l.await("a response", l.background(func(ctx context.Context) { err = h.node().roles.WaitVisible(ctx, "app", lost) }))
-		if !errors.Is(err, api.ErrCommitLost) {
+		if !errors.Is(err, api.ErrLineLost) {
 			l.fail("the wait returned %v", err)
 		}
 	})

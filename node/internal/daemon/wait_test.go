@@ -25,7 +25,7 @@ func TestWaitLeavesUnknownDatabasesAndEpochsToThePrimary(t *testing.T) {
 		}
 		app, foreign := l.databases[0].name, walstream.Position{Epoch: 99, TXID: 1, Checksum: walstream.ChecksumFlag}
 		for _, on := range h {
-			check(on, app, foreign, api.ErrCommitLost)
+			check(on, app, foreign, api.ErrLineLost)
 			check(on, "missing", foreign, api.ErrUnknownDatabase)
 		}
 

@@ -22,7 +22,7 @@ func TestWaitForACommitBeforeTheTimelineIsUnconfirmed(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		err := n.roles.WaitVisible(ctx, "app", dbtest.At(3, 2))
-		if !errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrCommitLost) {
+		if !errors.Is(err, api.ErrUnconfirmed) || errors.Is(err, api.ErrLineLost) {
 			t.Errorf("got error %v, want %v", err, api.ErrUnconfirmed)
 		}
 	})

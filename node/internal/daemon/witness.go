@@ -78,7 +78,7 @@ func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []s
 	names := strings.Join(unreachable, " and ")
 	return fmt.Errorf("%w: no response from %s, and the witness stores no data; "+
 		"the commits are on this host and will be sent to %s after a reconnect; "+
-		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewReplicas, names, names, unreachable[0])
+		"start the node or, if it is permanently lost, run lsnode remove %s", api.ErrFewCopies, names, names, unreachable[0])
 }
 
 // hostsReplacedByWitness returns the names of the silent hosts without which no commit can reach a quorum, if this node is

@@ -221,7 +221,7 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		// If the other destination, r.mirror, is outdated, keep waiting until the replica has had time to poll
 		// it. Meanwhile, r.await fails if the replica wrongly claims to be up to date.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
-			return s.Archive.Destinations[1].State == api.ArchiveFailing &&
+			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)
 		})
 		if err != nil || r.mirror.state != live {

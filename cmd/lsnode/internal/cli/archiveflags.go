@@ -45,13 +45,13 @@ func nonEmptyURLs(urls []archiveURL) (all []string) {
 	return all
 }
 
-// archiveDestinations returns the status of each store that the archive is written to. If a.Destinations is empty,
+// archiveDestinations returns the status of each store that the archive is written to. If a.Places is empty,
 // there is a single store, and its status is built from the archive's overall status.
-func archiveDestinations(a api.Archive) []api.ArchiveDestination {
-	if len(a.Destinations) > 0 {
-		return a.Destinations
+func archiveDestinations(a api.Archive) []api.ArchivePlace {
+	if len(a.Places) > 0 {
+		return a.Places
 	}
-	return []api.ArchiveDestination{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases, Retention: a.Retention}}
+	return []api.ArchivePlace{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases, Retention: a.Retention}}
 }
 
 // archiveFlags specify the archive to use when a command is not given a URL, and the keys to decrypt it.

@@ -170,7 +170,7 @@ func tableStatus() api.Status {
 		},
 		Databases: []api.Database{
 			{Name: "app", Path: "/srv/app.db", Epoch: 3, TXID: "0000000000000123", SyncedTXID: "0000000000000120", State: api.StatePrimary, WALBytes: 4152,
-				Changes: &api.ChangeLog{TXID: "0000000000000120", Receivers: []api.ChangesReceiver{
+				Changes: &api.ChangesList{TXID: "0000000000000120", Receivers: []api.ChangesReceiver{
 					{Name: "crm", URL: "https://crm.example", TXID: "0000000000000100", Error: "it answered 500 Internal Server Error", Since: time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Format(time.RFC3339)},
 					{Name: "shop", URL: "nats://nats.example:4222/shop"},
 				}}},
@@ -254,7 +254,7 @@ archive of app: upload failed; it is?full
 		t.Error(got.out)
 	}
 
-	both := api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: lagging.Archive.Databases, Destinations: []api.ArchiveDestination{
+	both := api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: lagging.Archive.Databases, Places: []api.ArchivePlace{
 		{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{{Name: "app", Error: "it is full"}}},
 		{URL: "file:///b", State: api.ArchiveOK, Databases: []api.ArchiveDatabase{{Name: "app", TXID: "0000000000000120"}}},
 	}}
@@ -330,7 +330,7 @@ func TestWait(t *testing.T) {
 	n.wait = func(ctx context.Context, db string) error {
 		switch db {
 		case "gone":
-			return fmt.Errorf("epoch 2: %w", api.ErrCommitLost)
+			return fmt.Errorf("epoch 2: %w", api.ErrLineLost)
 		case "slow":
 			<-ctx.Done()
 			return ctx.Err()

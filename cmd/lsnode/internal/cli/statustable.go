@@ -150,7 +150,7 @@ func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 	}
 }
 
-func writeArchive(b *strings.Builder, p palette, a api.ArchiveDestination, encrypted bool) {
+func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted bool) {
 	how := ""
 	if encrypted {
 		how = ", encrypted"

@@ -149,9 +149,9 @@ func withoutClocks(st api.Status) api.Status {
 		st.Databases[i].LagMS = 0
 	}
 	st.Archive.Databases = withoutBacklogAge(st.Archive.Databases)
-	st.Archive.Destinations = slices.Clone(st.Archive.Destinations)
-	for i, p := range st.Archive.Destinations {
-		st.Archive.Destinations[i].Databases = withoutBacklogAge(p.Databases)
+	st.Archive.Places = slices.Clone(st.Archive.Places)
+	for i, p := range st.Archive.Places {
+		st.Archive.Places[i].Databases = withoutBacklogAge(p.Databases)
 	}
 	return st
 }

@@ -90,12 +90,12 @@ func (s *Standby) Status(context.Context) api.Status {
 			state, in.Error = api.ArchiveFailing, place.Err.Error()
 			archive.State, db.Error = state, in.Error
 		}
-		archive.Destinations = append(archive.Destinations, api.ArchiveDestination{URL: place.URL, State: state,
+		archive.Places = append(archive.Places, api.ArchivePlace{URL: place.URL, State: state,
 			Databases: []api.ArchiveDatabase{in}})
 	}
-	archive.URL, archive.Databases = archive.Destinations[0].URL, archive.Destinations[0].Databases
-	if len(archive.Destinations) == 1 {
-		archive.Destinations = nil
+	archive.URL, archive.Databases = archive.Places[0].URL, archive.Places[0].Databases
+	if len(archive.Places) == 1 {
+		archive.Places = nil
 	}
 	return api.Status{
 		Node: s.name, Role: api.RoleFollower, Epoch: uint64(p.Epoch), Databases: []api.Database{db}, Archive: archive,

@@ -100,8 +100,8 @@ const unreachableAfter = 5 * time.Second
 // archivingState returns the health of the first archive destination, the only one that a two-host cluster uses
 // as its tiebreaker.
 func archivingState(a api.Archive) api.ArchiveState {
-	if len(a.Destinations) > 0 {
-		return a.Destinations[0].State
+	if len(a.Places) > 0 {
+		return a.Places[0].State
 	}
 	return a.State
 }

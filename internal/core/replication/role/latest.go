@@ -49,7 +49,7 @@ func (forgottenError) Error() string {
 func (forgottenError) Is(target error) bool { return target == api.ErrUnconfirmed }
 
 // WaitVisible blocks until local readers see the given position of a database. It fails if the database is unknown, or
-// ctx is done. The error wraps [api.ErrCommitLost] if the commit was lost, and [api.ErrUnconfirmed] if it is too old to tell.
+// ctx is done. The error wraps [api.ErrLineLost] if the commit was lost, and [api.ErrUnconfirmed] if it is too old to tell.
 func (r *Roles) WaitVisible(ctx context.Context, name string, pos walstream.Position) error {
 	d := r.Databases.Known(name)
 	switch {
@@ -79,7 +79,7 @@ func (r *Roles) WaitVisible(ctx context.Context, name string, pos walstream.Posi
 		case fate.Kept:
 			return nil
 		case fate.Lost:
-			return fmt.Errorf("wait for %s of %s: %w", pos, name, api.ErrCommitLost)
+			return fmt.Errorf("wait for %s of %s: %w", pos, name, api.ErrLineLost)
 		case fate.Forgotten:
 			return fmt.Errorf("wait for %s of %s: %w", pos, name, forgottenError{})
 		}
@@ -109,7 +109,7 @@ func (r *Roles) awaitDenial(ctx context.Context, name string, pos walstream.Posi
 		case !latest.Registered && r.Databases.Known(name) == nil:
 			return api.ErrUnknownDatabase
 		case (fate.View{PrimaryEpoch: latest.Epoch}).Of(pos) == fate.Lost:
-			return api.ErrCommitLost
+			return api.ErrLineLost
 		}
 	}
 	return nil
