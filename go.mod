@@ -13,6 +13,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.2
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.2
 	github.com/aws/smithy-go v1.31.2
+	github.com/go-json-experiment/json v1.27.2 // mirrors encoding/json/jsontext, which needs Go 1.27
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/memberlist v0.6.0 // 0.7 needs go-metrics 0.7, with which raft 1.7 does not build
 	github.com/hashicorp/raft v1.7.3 // 1.8 does not build with raft-boltdb 2.3
