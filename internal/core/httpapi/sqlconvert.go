@@ -3,7 +3,6 @@ package httpapi
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/httpwire"
 	"github.com/lsnode/lsnode/internal/sys/budget"
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
@@ -28,9 +28,9 @@ import (
 type converter func(body []byte) (*hrana.Pipeline, responder, error)
 
 // A responder translates a response from libSQL's current protocol to the older protocol that the client uses.
-// Until it writes output, a responder may return a [*api.SQLError] to set the HTTP status. A responder may ignore
-// write errors, because out.Flush reports them later.
-type responder func(out *bufio.Writer, in jsonReader) error
+// It reports an error by failing its reader. Until it writes output, that error may be a [*api.SQLError], which sets
+// the HTTP status. A responder may ignore write errors, because out.Flush reports them later.
+type responder func(out *bufio.Writer, in *jsonwalk.Reader)
 
 // serveConverted returns the handler for one of libSQL's older, stateless protocols. The handler converts the
 // request to the current protocol, runs it, and converts the response back.
@@ -52,7 +52,7 @@ func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 			if pipeline, respond, err = convert(body); err != nil {
 				return nil, err
 			}
-			return encodePipeline(pipeline)
+			return hrana.Marshal(pipeline)
 		})
 		if errors.Is(err, budget.ErrExhausted) {
 			writeSQLError(w, errSQLBusy)
@@ -75,9 +75,10 @@ func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 		if !resp.At.IsZero() {
 			w.Header().Set(httpwire.HeaderBookmark, resp.At.Bookmark())
 		}
-		in, out := jsonReader{json.NewDecoder(body)}, bufio.NewWriter(deadlineWriter{w})
-		in.UseNumber()
-		err = respond(out, in)
+		in := jsonwalk.New(bufio.NewReaderSize(body, resp.bufferSize()))
+		out := bufio.NewWriterSize(deadlineWriter{w}, resp.bufferSize())
+		respond(out, in)
+		err = in.Err()
 		if _, rejected := errors.AsType[*api.SQLError](err); rejected {
 			writeSQLError(w, err)
 		} else if err != nil || out.Flush() != nil {
@@ -87,22 +88,20 @@ func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 	}
 }
 
-// encodePipeline encodes p as JSON. It turns off HTML escaping, because escaping a character such as "<" takes
-// six bytes instead of one.
-func encodePipeline(p *hrana.Pipeline) ([]byte, error) {
-	var text bytes.Buffer
-	e := json.NewEncoder(&text)
-	e.SetEscapeHTML(false)
-	err := e.Encode(p)
-	return text.Bytes(), err
-}
-
 // reader returns the response body, whether it is streamed or not. The caller must close it.
 func (a SQLAnswer) reader() io.ReadCloser {
 	if a.Rows != nil {
 		return a.Rows
 	}
 	return io.NopCloser(bytes.NewReader(a.Body))
+}
+
+// bufferSize returns the size of the buffers for converting the response. Only a streamed response is large.
+func (a SQLAnswer) bufferSize() int {
+	if a.Rows != nil {
+		return 32 << 10
+	}
+	return 4 << 10
 }
 
 // deadlineWriter gives the client sqlTimeout to accept each write.
@@ -114,10 +113,20 @@ func (d deadlineWriter) Write(p []byte) (int, error) {
 	return d.w.Write(p)
 }
 
+// The requests of version 1 of the Hrana protocol.
+type (
+	executeRequest struct {
+		Stmt *hrana.Stmt `json:"stmt"`
+	}
+	batchRequest struct {
+		Batch *hrana.Batch `json:"batch"`
+	}
+)
+
 // convertExecute converts the request of POST …/v1/execute.
 func convertExecute(body []byte) (*hrana.Pipeline, responder, error) {
-	var q struct{ Stmt *hrana.Stmt }
-	if err := json.Unmarshal(body, &q); err != nil {
+	q, err := hrana.Unmarshal[executeRequest](body)
+	if err != nil {
 		return nil, nil, err
 	}
 	if q.Stmt == nil {
@@ -129,8 +138,8 @@ func convertExecute(body []byte) (*hrana.Pipeline, responder, error) {
 
 // convertBatch converts the request of POST …/v1/batch.
 func convertBatch(body []byte) (*hrana.Pipeline, responder, error) {
-	var q struct{ Batch *hrana.Batch }
-	if err := json.Unmarshal(body, &q); err != nil {
+	q, err := hrana.Unmarshal[batchRequest](body)
+	if err != nil {
 		return nil, nil, err
 	}
 	if q.Batch == nil {
@@ -150,28 +159,23 @@ func closing(requests ...hrana.Request) *hrana.Pipeline {
 // {"result": …}, or that request's error with an HTTP error status. rowDepth is the nesting depth of the rows
 // within the result.
 func respondV1(rowDepth int) responder {
-	return func(out *bufio.Writer, in jsonReader) error {
+	return func(out *bufio.Writer, in *jsonwalk.Reader) {
 		found := false
-		err := in.results(func(request int, key string) error {
-			if request > 0 || key != "result" {
-				return in.skip()
+		readResults(in, func(request int, name string) {
+			if request == 0 && name == "result" {
+				found = true
+				_, _ = out.WriteString(`{"result":`)
+				copyJSON(out, in, rowDepth)
+				_, _ = out.WriteString("}\n")
 			}
-			found = true
-			_, _ = out.WriteString(`{"result":`)
-			return in.copy(out, rowDepth)
-		}, func(request int, e *hrana.Error) error {
-			if request > 0 {
-				return nil
+		}, func(request int, e *hrana.Error) {
+			if request == 0 {
+				in.Fail(&api.SQLError{Status: statusOfCode(e.Code), Code: e.Code, Message: e.Message})
 			}
-			return &api.SQLError{Status: statusOfCode(e.Code), Code: e.Code, Message: e.Message}
 		})
-		if err == nil && !found {
-			err = errors.New("the response has no result")
+		if !found {
+			in.Fail(errors.New("the response has no result"))
 		}
-		if err == nil {
-			_, err = out.WriteString("}\n")
-		}
-		return err
 	}
 }
 

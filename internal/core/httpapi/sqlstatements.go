@@ -2,9 +2,8 @@ package httpapi
 
 import (
 	"bufio"
-	"encoding/json"
-	"fmt"
 
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
@@ -28,8 +27,8 @@ func convertStatements(body []byte) (*hrana.Pipeline, responder, error) {
 		batch.Steps = append(batch.Steps, step)
 	}
 	count := len(batch.Steps)
-	respond := func(out *bufio.Writer, in jsonReader) error {
-		return (&statementsResponse{in: in, out: out, count: count}).convert()
+	respond := func(out *bufio.Writer, in *jsonwalk.Reader) {
+		(&statementsResponse{in: in, out: out, count: count}).convert()
 	}
 	return closing(hrana.Request{Type: "batch", Batch: batch}, hrana.Request{Type: "get_autocommit"}), respond, nil
 }
@@ -40,7 +39,7 @@ func convertStatements(body []byte) (*hrana.Pipeline, responder, error) {
 // that error. If the statements succeed but leave a transaction open, an extra error element reports the
 // rollback.
 type statementsResponse struct {
-	in    jsonReader
+	in    *jsonwalk.Reader
 	out   *bufio.Writer
 	count int // number of statements
 
@@ -50,24 +49,22 @@ type statementsResponse struct {
 	autocommit bool         // no transaction was open after the last statement
 }
 
-func (c *statementsResponse) convert() error {
+func (c *statementsResponse) convert() {
 	_ = c.out.WriteByte('[')
-	err := c.in.results(func(_ int, key string) error {
-		switch key {
+	readResults(c.in, func(_ int, name string) {
+		switch name {
 		case "result":
-			return c.in.object(c.batchField)
+			c.batchResult()
 		case "is_autocommit":
-			return c.in.Decode(&c.autocommit)
+			c.in.Decode(&c.autocommit)
 		}
-		return c.in.skip()
-	}, func(request int, e *hrana.Error) error {
+	}, func(request int, e *hrana.Error) {
 		if request == 0 {
 			c.batchError = e
 		}
-		return nil
 	})
-	if err != nil {
-		return err
+	if c.in.Err() != nil {
+		return
 	}
 	switch {
 	case c.stepError != nil:
@@ -79,44 +76,47 @@ func (c *statementsResponse) convert() error {
 	for c.written < c.count {
 		c.putError(c.batchError)
 	}
-	_, err = c.out.WriteString("]\n")
-	return err
+	_, _ = c.out.WriteString("]\n")
 }
 
 // putError writes the next array element: an error, or null if e is nil.
 func (c *statementsResponse) putError(e *hrana.Error) {
-	var element map[string]string
-	if e != nil {
-		element = map[string]string{"error": e.Message, "code": e.Code}
-	}
 	putComma(c.out, c.written)
 	c.written++
-	_ = putJSON(c.out, element) // strings can always be encoded
+	if e == nil {
+		_, _ = c.out.WriteString("null")
+		return
+	}
+	_, _ = c.out.WriteString(`{"code":`)
+	putString(c.out, e.Code)
+	_, _ = c.out.WriteString(`,"error":`)
+	putString(c.out, e.Message)
+	_ = c.out.WriteByte('}')
 }
 
-// batchField consumes one field of the batch's result.
-func (c *statementsResponse) batchField(key string) error {
-	switch key {
-	case "step_results":
-		return c.in.array(func(int) error { return c.stepResult() })
-	case "step_errors":
-		return c.in.array(func(int) error {
-			var e *hrana.Error
-			err := c.in.Decode(&e)
-			if e != nil {
-				c.stepError = e
+// batchResult reads the batch's result.
+func (c *statementsResponse) batchResult() {
+	for name := range c.in.Object() {
+		switch string(name) {
+		case "step_results":
+			for range c.in.Array() {
+				c.stepResult()
 			}
-			return err
-		})
+		case "step_errors":
+			for range c.in.Array() {
+				if c.in.Peek() != 'n' {
+					c.in.Decode(&c.stepError)
+				}
+			}
+		}
 	}
-	return c.in.skip()
 }
 
 // stepResult appends the result of one successful SQL statement to the JSON response.
 //
 // It writes nothing for a failed or skipped statement. No statement runs after a failure, so those statements
 // are always last in the batch. Their entries are appended once the whole batch has been read.
-func (c *statementsResponse) stepResult() error {
+func (c *statementsResponse) stepResult() {
 	fields := 0
 	start := func(name string) {
 		if fields == 0 {
@@ -124,69 +124,60 @@ func (c *statementsResponse) stepResult() error {
 			c.written++
 			_, _ = c.out.WriteString(`{"results":{`)
 		}
-		putComma(c.out, fields)
+		putName(c.out, fields, []byte(name))
 		fields++
-		_, _ = fmt.Fprintf(c.out, "%q:", name)
 	}
-	err := c.in.object(func(key string) error {
-		switch key {
+	for name := range c.in.Object() {
+		switch string(name) {
 		case "cols":
 			start("columns")
-			return c.columns()
+			putArray(c.out, c.in, c.columnName)
 		case "rows":
 			start("rows")
-			return c.rows()
+			putArray(c.out, c.in, func() { putArray(c.out, c.in, c.value) })
 		case "affected_row_count":
 			start("rows_written")
-			return c.in.copy(c.out, 0)
+			putRaw(c.out, c.in)
 		case "rows_read", "query_duration_ms":
-			start(key)
-			return c.in.copy(c.out, 0)
+			start(string(name))
+			putRaw(c.out, c.in)
 		}
-		return c.in.skip()
-	})
-	if err == nil && fields > 0 {
-		_, err = c.out.WriteString("}}")
 	}
-	return err
+	if fields > 0 {
+		_, _ = c.out.WriteString("}}")
+	}
 }
 
-func (c *statementsResponse) columns() error {
-	var cols []hrana.Col
-	if err := c.in.Decode(&cols); err != nil {
-		return err
+// columnName converts a [hrana.Col] to its name.
+func (c *statementsResponse) columnName() {
+	for name := range c.in.Object() {
+		if string(name) == "name" {
+			putRaw(c.out, c.in)
+		}
 	}
-	names := make([]string, len(cols))
-	for i, col := range cols {
-		names[i] = col.Name
-	}
-	return putJSON(c.out, names)
 }
 
-// rows converts Hrana's typed values to plain JSON values, and blobs to {"base64": …}.
-func (c *statementsResponse) rows() error {
-	_ = c.out.WriteByte('[')
-	err := c.in.array(func(i int) error {
-		var row []hrana.Value
-		if err := c.in.Decode(&row); err != nil {
-			return err
-		}
-		plain := make([]any, len(row))
-		for at, v := range row {
-			switch v.Type {
-			case "integer":
-				plain[at] = json.Number(fmt.Sprint(v.Value))
-			case "blob":
-				plain[at] = map[string]*string{"base64": v.Base64}
-			default:
-				plain[at] = v.Value
+// value converts a [hrana.Value] to a plain JSON value, or to {"base64": …} if it is a blob. Every node sends the
+// type before the content.
+func (c *statementsResponse) value() {
+	isInteger := false
+	for name := range c.in.Object() {
+		switch string(name) {
+		case "type":
+			kind := c.in.Text()
+			if isInteger = string(kind) == "integer"; string(kind) == "null" {
+				_, _ = c.out.WriteString("null")
 			}
+		case "value":
+			if isInteger {
+				_, _ = c.out.Write(c.in.Text())
+			} else {
+				putRaw(c.out, c.in)
+			}
+		case "base64":
+			_, _ = c.out.WriteString(`{"base64":`)
+			putRaw(c.out, c.in)
+			_ = c.out.WriteByte('}')
 		}
-		putComma(c.out, i)
-		return putJSON(c.out, plain)
-	})
-	if err != nil {
-		return err
 	}
-	return c.out.WriteByte(']')
 }

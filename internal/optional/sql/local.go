@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
@@ -46,9 +47,9 @@ func (s *Service) termActive(t *role.Session) bool {
 //
 // It returns errRefused if the request had no effect and the caller should try another node. For example, the
 // worker may be unavailable, the request may need the primary, or a follower may lack the database.
-func (s *Service) runLocal(ctx context.Context, q httpapi.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) runLocal(ctx context.Context, q httpapi.SQLRequest, summary prescan.Summary, open bool) (*outcome, error) {
 	s.awaitGuard(ctx)
-	out, err := s.runInWorker(ctx, q, open)
+	out, err := s.runInWorker(ctx, q, summary, open)
 	if err == nil && out.confirm != nil && out.at.IsZero() && !q.NoWait {
 		s.locate(ctx, q.Database, out)
 	}
@@ -79,7 +80,7 @@ func (s *Service) locate(ctx context.Context, name string, out *outcome) {
 
 // runInWorker is like [Service.runLocal], but may leave the position of a commit unknown. A switchover waits for it,
 // so it must not wait for the switchover.
-func (s *Service) runInWorker(ctx context.Context, q httpapi.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) runInWorker(ctx context.Context, q httpapi.SQLRequest, summary prescan.Summary, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
 		return nil, &api.SQLError{Status: http.StatusNotFound, Code: "NO_DATABASE",
@@ -88,7 +89,7 @@ func (s *Service) runInWorker(ctx context.Context, q httpapi.SQLRequest, open bo
 	if d == nil {
 		return nil, fmt.Errorf("%w: this node has no database %s", errRefused, q.Database)
 	}
-	release, err := s.reserve(ctx, q.Pipeline, open)
+	release, err := s.reserve(ctx, q.Pipeline, summary, open)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
@@ -187,10 +188,10 @@ func TestRetainedResponses(t *testing.T) {
 
 func TestDecodingCost(t *testing.T) {
 	body := []byte(`{"requests":[{"stmt":{"args":[` + strings.Repeat("{},", 2<<20) + "{}]}}]}")
-	if _, err := decodingCost(body, 32<<20); err == nil {
+	if _, err := decodingCost(body, prescan.Summarize(body), 32<<20); err == nil {
 		t.Error("two million arguments are accepted with 32 MB")
 	}
-	if _, err := decodingCost(body, 256<<20); err != nil {
+	if _, err := decodingCost(body, prescan.Summarize(body), 256<<20); err != nil {
 		t.Error(err)
 	}
 }

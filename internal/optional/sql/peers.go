@@ -17,6 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/internal/sys/budget"
 	"github.com/lsnode/lsnode/node/api"
@@ -135,7 +136,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			if !q.Seen.IsZero() && !s.mayContinue(ctx, q, 0, open) {
 				return nil, errRefused
 			}
-			return s.runLocal(ctx, q, open)
+			return s.runLocal(ctx, q, prescan.Summarize(q.Pipeline), open)
 		}
 	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+ageSlack {
 		http.Error(w, "lsnode has restarted since the request was sent", http.StatusInternalServerError)

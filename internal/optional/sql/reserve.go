@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/lsnode/lsnode/internal/optional/sql/fastjson"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/internal/sys/budget"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
@@ -37,11 +37,10 @@ var errBusy = &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.B
 // decodingCost estimates the bytes of memory needed to decode a request, or returns 0 for a small one. It
 // returns an error if the decoded JSON values would need more than max(memory, decodingBudget) bytes, or if the
 // request has too many statements.
-func decodingCost(body []byte, memory int64) (int64, error) {
+func decodingCost(body []byte, summary prescan.Summary, memory int64) (int64, error) {
 	if len(body) <= smallRequest {
 		return 0, nil
 	}
-	summary := fastjson.Summarize(body)
 	if summary.Statements >= statementLimit {
 		return 0, &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: fmt.Sprintf(
 			"the request has too many statements: %d, and it must have fewer than %d; split it", summary.Statements, statementLimit)}
@@ -59,10 +58,13 @@ func decodingCost(body []byte, memory int64) (int64, error) {
 func (s *Service) CheckSize(body []byte) error { return checkConvertible(body, s.Config.SQLMemory) }
 
 func checkConvertible(body []byte, memory int64) error {
-	if cost, err := decodingCost(body, memory); cost == 0 {
+	if len(body) <= smallRequest {
+		return nil
+	}
+	if _, err := decodingCost(body, prescan.Summarize(body), memory); err != nil {
 		return err
 	}
-	switch shape, limit := fastjson.Measure(body), max(memory, minMemory)/bytesPerElement; {
+	switch shape, limit := prescan.Measure(body), max(memory, minMemory)/bytesPerElement; {
 	case shape.Parameters > parameterLimit:
 		return badRequest(fmt.Errorf("too many SQL variables: a statement has %d, and SQLite allows %d; split it",
 			shape.Parameters, parameterLimit))
@@ -79,8 +81,9 @@ func checkConvertible(body []byte, memory int64) error {
 //
 // A request that continues a transaction reserves nothing. Other requests may hold all the memory while they
 // wait for that transaction's write lock, so waiting for them would deadlock.
-func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (release func(), err error) {
-	cost, err := decodingCost(pipeline, s.Config.SQLMemory)
+func (s *Service) reserve(ctx context.Context, pipeline []byte, summary prescan.Summary,
+	open bool) (release func(), err error) {
+	cost, err := decodingCost(pipeline, summary, s.Config.SQLMemory)
 	if cost == 0 || open {
 		return func() {}, err
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/internal/core/replication/role"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/internal/sys/budget"
 )
 
@@ -22,7 +23,7 @@ func TestStatementLimitAppliesToEveryFormat(t *testing.T) {
 	} {
 		for _, n := range []int{statementLimit - 1, statementLimit} {
 			body := fmt.Appendf(nil, format, strings.Repeat(statement+",", n-1)+statement)
-			if _, err := decodingCost(body, 256<<20); (err != nil) != (n == statementLimit) {
+			if _, err := decodingCost(body, prescan.Summarize(body), 256<<20); (err != nil) != (n == statementLimit) {
 				t.Errorf("%s with %d statements: %v", format, n, err)
 			}
 		}

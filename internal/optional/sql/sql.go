@@ -1,10 +1,8 @@
 package sql
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -19,7 +17,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/optional/sql/fastjson"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/internal/sys/budget"
 	"github.com/lsnode/lsnode/internal/sys/listener"
@@ -133,10 +131,10 @@ func (s *Service) Do(ctx context.Context, q httpapi.SQLRequest) (none httpapi.SQ
 			return none, err
 		}
 	}
-	summary := fastjson.Summarize(q.Pipeline)
+	summary := prescan.Summarize(q.Pipeline)
 	if summary.Writes && summary.Baton != "" && q.Write && q.Stream && q.Form == hrana.FormPipeline {
 		if baton := hrana.ParseBaton(summary.Baton); baton.Transaction && baton.ReadOnly && baton.Node != s.Primary() {
-			if _, err := decodingCost(q.Pipeline, s.Config.SQLMemory); err != nil {
+			if _, err := decodingCost(q.Pipeline, summary, s.Config.SQLMemory); err != nil {
 				return none, err
 			}
 			if first, second, ok := splitAfterTransaction(q.Pipeline); ok {
@@ -151,12 +149,12 @@ func (s *Service) Do(ctx context.Context, q httpapi.SQLRequest) (none httpapi.SQ
 // may therefore split a list, to finish a read-only transaction on a follower and run later writes on the
 // primary. doPart runs one such part.
 func (s *Service) doPart(ctx context.Context, q httpapi.SQLRequest) (httpapi.SQLAnswer, error) {
-	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
+	return s.do(ctx, q, prescan.Summarize(q.Pipeline))
 }
 
 // do sends one pipeline (a client's list of SQL requests) to a suitable node, waits until any commit is
 // durable, and builds the response.
-func (s *Service) do(ctx context.Context, q httpapi.SQLRequest, summary fastjson.Summary) (none httpapi.SQLAnswer, err error) {
+func (s *Service) do(ctx context.Context, q httpapi.SQLRequest, summary prescan.Summary) (none httpapi.SQLAnswer, err error) {
 	baton := hrana.ParseBaton(summary.Baton)
 	q.Seen = later(q.Seen, positionOf(baton))
 	out, err := s.route(ctx, q, summary, baton)
@@ -196,11 +194,7 @@ func (s *Service) toPipeline(ctx context.Context, q httpapi.SQLRequest, claim *b
 		if err != nil {
 			return nil, err
 		}
-		var text bytes.Buffer
-		e := json.NewEncoder(&text)
-		e.SetEscapeHTML(false) // an escape takes six bytes
-		err = e.Encode(p)
-		return text.Bytes(), err
+		return hrana.Marshal(p)
 	})
 	if errors.Is(err, budget.ErrExhausted) {
 		return nil, errBusy
@@ -238,11 +232,11 @@ func (s *Service) fail(q httpapi.SQLRequest, e *hrana.Error) (none httpapi.SQLAn
 // if this replica has the commits that the client has seen, and every write that this node has acknowledged.
 //
 // If the chosen node refuses the request, route keeps trying the current primary.
-func (s *Service) route(ctx context.Context, q httpapi.SQLRequest, p fastjson.Summary, baton hrana.Baton) (*outcome, error) {
+func (s *Service) route(ctx context.Context, q httpapi.SQLRequest, p prescan.Summary, baton hrana.Baton) (*outcome, error) {
 	self := s.Cluster.Self()
 	run := func(node string) (*outcome, error) {
 		if node == self {
-			return s.runLocal(ctx, q, baton.Transaction)
+			return s.runLocal(ctx, q, p, baton.Transaction)
 		}
 		out, err := s.forward(ctx, node, q, baton.Transaction)
 		if _, rejected := errors.AsType[*api.SQLError](err); err != nil && !rejected && !q.Write {

@@ -1,7 +1,5 @@
 package hrana
 
-import "encoding/json"
-
 // Form is the wire format of a request and its response.
 type Form string
 
@@ -16,17 +14,14 @@ const (
 
 // Read decodes a request body into a pipeline.
 func (f Form) Read(body []byte) (*Pipeline, error) {
-	p := new(Pipeline)
 	switch f {
 	case FormCursor:
-		c := new(Cursor)
-		err := json.Unmarshal(body, c)
-		p.Baton, p.Requests = c.Baton, []Request{{Type: "batch", Batch: c.Batch}}
-		return p, err
+		c, err := Unmarshal[Cursor](body)
+		return &Pipeline{Baton: c.Baton, Requests: []Request{{Type: "batch", Batch: c.Batch}}}, err
 	case FormStatements:
 		return readStatements(body)
 	}
-	return p, json.Unmarshal(body, p)
+	return Unmarshal[Pipeline](body)
 }
 
 // Write encodes the answer as a response body in format f. A FormCursor body is a JSON header line followed by
@@ -34,16 +29,16 @@ func (f Form) Read(body []byte) (*Pipeline, error) {
 func (f Form) Write(a *Answer, entries []byte) ([]byte, error) {
 	switch f {
 	case FormCursor:
-		lines, err := json.Marshal(CursorHead{Baton: a.Baton})
+		lines, err := Marshal(CursorHead{Baton: a.Baton})
 		lines = append(append(lines, '\n'), entries...)
 		if e := a.Results[0].Error; e != nil && err == nil {
 			var last []byte
-			last, err = json.Marshal(Entry{Type: "error", Error: e})
+			last, err = Marshal(Entry{Type: "error", Error: e})
 			lines = append(append(lines, last...), '\n')
 		}
 		return lines, err
 	}
-	return json.Marshal(a)
+	return Marshal(a)
 }
 
 // Cursor is the body of POST …/cursor: a batch whose results are returned one line per entry.
@@ -64,19 +59,19 @@ type CursorHead struct {
 // response.
 type Entry struct {
 	Type     string  `json:"type"`
-	Step     *int    `json:"step,omitempty"`
+	Step     *int    `json:"step,omitzero"`
 	Cols     []Col   `json:"cols,omitzero"`
 	Row      []Value `json:"row,omitzero"`
-	Affected *int64  `json:"affected_row_count,omitempty"`
-	RowID    *string `json:"last_insert_rowid,omitempty"`
-	Error    *Error  `json:"error,omitempty"`
+	Affected *int64  `json:"affected_row_count,omitzero"`
+	RowID    *string `json:"last_insert_rowid,omitzero"`
+	Error    *Error  `json:"error,omitzero"`
 }
 
 // StepBegin returns the entry that precedes the rows of a step.
 func StepBegin(step int, cols []Col) Entry { return Entry{Type: "step_begin", Step: &step, Cols: cols} }
 
 // StepEnd returns the entry that follows the last row of a step.
-func StepEnd(r *StmtResult) Entry {
+func StepEnd[Rows any](r *StmtResultOf[Rows]) Entry {
 	return Entry{Type: "step_end", Affected: &r.Affected, RowID: r.RowID}
 }
 

@@ -19,22 +19,25 @@ type Pipeline struct {
 // close.
 type Request struct {
 	Type  string  `json:"type"`
-	Stmt  *Stmt   `json:"stmt,omitempty"`
-	Batch *Batch  `json:"batch,omitempty"`
-	SQL   *string `json:"sql,omitempty"`
-	SQLID *int32  `json:"sql_id,omitempty"`
+	Stmt  *Stmt   `json:"stmt,omitzero"`
+	Batch *Batch  `json:"batch,omitzero"`
+	SQL   *string `json:"sql,omitzero"`
+	SQLID *int32  `json:"sql_id,omitzero"`
 	// WantRows makes a "sequence" request (a script of SQL statements) return each statement's result in a
 	// [BatchResult]. It is an lsnode extension to the protocol.
-	WantRows bool `json:"want_rows,omitempty"`
+	WantRows bool `json:"want_rows,omitzero"`
+	// Brief lets the node omit statistics and empty lists from those results. It is another extension, which a node
+	// may ignore.
+	Brief bool `json:"brief,omitzero"`
 }
 
 // Stmt is one statement with its arguments.
 type Stmt struct {
-	SQL       *string    `json:"sql,omitempty"`
-	SQLID     *int32     `json:"sql_id,omitempty"`
+	SQL       *string    `json:"sql,omitzero"`
+	SQLID     *int32     `json:"sql_id,omitzero"`
 	Args      []Value    `json:"args,omitempty"`
 	NamedArgs []NamedArg `json:"named_args,omitempty"`
-	WantRows  *bool      `json:"want_rows,omitempty"` // Whether to return the rows; nil means true.
+	WantRows  *bool      `json:"want_rows,omitzero"` // Whether to return the rows; nil means true.
 	Index     Index      `json:"replication_index,omitempty"`
 }
 
@@ -52,7 +55,7 @@ type Batch struct {
 
 // Step is one statement of a [Batch].
 type Step struct {
-	Condition *Condition `json:"condition,omitempty"`
+	Condition *Condition `json:"condition,omitzero"`
 	Stmt      Stmt       `json:"stmt"`
 }
 
@@ -60,8 +63,8 @@ type Step struct {
 // or "or" (with Conds), or "is_autocommit".
 type Condition struct {
 	Type  string      `json:"type"`
-	Step  int         `json:"step,omitempty"`
-	Cond  *Condition  `json:"cond,omitempty"`
+	Step  int         `json:"step,omitzero"`
+	Cond  *Condition  `json:"cond,omitzero"`
 	Conds []Condition `json:"conds,omitempty"`
 }
 
@@ -76,24 +79,27 @@ type Answer struct {
 // Result is the outcome of one request in a pipeline. Either Response or Error is set.
 type Result struct {
 	Type     string    `json:"type"` // "ok" or "error"
-	Response *Response `json:"response,omitempty"`
-	Error    *Error    `json:"error,omitempty"`
+	Response *Response `json:"response,omitzero"`
+	Error    *Error    `json:"error,omitzero"`
 }
 
 // Response is the result of a successful request. Type repeats the request's type.
 type Response struct {
 	Type         string `json:"type"`
-	Result       any    `json:"result,omitempty"` // a *StmtResult, *BatchResult or *Description, if the request has a result
-	IsAutocommit *bool  `json:"is_autocommit,omitempty"`
+	Result       any    `json:"result,omitzero"` // a *StmtResult, *BatchResult or *Description, if the request has a result
+	IsAutocommit *bool  `json:"is_autocommit,omitzero"`
 }
 
 // StmtResult is the result of executing a statement.
-type StmtResult struct {
-	Cols     []Col     `json:"cols"`
-	Rows     [][]Value `json:"rows"`
-	Affected int64     `json:"affected_row_count"`
-	RowID    *string   `json:"last_insert_rowid"`
-	Index    Index     `json:"replication_index,omitempty"`
+type StmtResult = StmtResultOf[[][]Value]
+
+// StmtResultOf is a [StmtResult] whose rows have another representation, such as their encoding.
+type StmtResultOf[Rows any] struct {
+	Cols     []Col   `json:"cols"`
+	Rows     Rows    `json:"rows"`
+	Affected int64   `json:"affected_row_count"`
+	RowID    *string `json:"last_insert_rowid"`
+	Index    Index   `json:"replication_index,omitempty"`
 
 	// Statistics that Hrana 3 requires in every result.
 	RowsRead    int64   `json:"rows_read"`
@@ -108,10 +114,13 @@ type Col struct {
 }
 
 // BatchResult holds a result or an error for each step, or neither if the step was skipped.
-type BatchResult struct {
-	Results []*StmtResult `json:"step_results"`
-	Errors  []*Error      `json:"step_errors"`
-	Index   Index         `json:"replication_index,omitempty"`
+type BatchResult = BatchResultOf[[][]Value]
+
+// BatchResultOf is to [BatchResult] what [StmtResultOf] is to [StmtResult].
+type BatchResultOf[Rows any] struct {
+	Results []*StmtResultOf[Rows] `json:"step_results"`
+	Errors  []*Error              `json:"step_errors"`
+	Index   Index                 `json:"replication_index,omitempty"`
 }
 
 // Description is the result of a describe request, which prepares a statement without running it.

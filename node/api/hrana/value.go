@@ -8,26 +8,32 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 )
 
 // Value is an SQLite value. Type is "null", "integer" (Value holds a decimal string), "float", "text" or
 // "blob" (Base64 holds the data).
 type Value struct {
 	Type   string  `json:"type"`
-	Value  any     `json:"value,omitempty"`
-	Base64 *string `json:"base64,omitempty"`
+	Value  any     `json:"value,omitzero"`
+	Base64 *string `json:"base64,omitzero"`
 }
 
-// The contents of Value.Value for infinite floats, which encoding/json refuses to encode as float64.
+// infinity is the content of Value.Value for an infinite float, which JSON encoders refuse as a float64.
+type infinity string
+
 const (
-	positiveInfinity json.Number = "1e999"
-	negativeInfinity json.Number = "-1e999"
+	positiveInfinity infinity = "1e999"
+	negativeInfinity infinity = "-1e999"
 )
+
+// MarshalJSON implements [json.Marshaler].
+func (i infinity) MarshalJSON() ([]byte, error) { return []byte(i), nil }
 
 // UnmarshalJSON implements [json.Unmarshaler]. Unlike the default decoding, it accepts a float that
 // overflows to infinity.
 func (v *Value) UnmarshalJSON(data []byte) error {
-	type fields Value // has no methods, so decoding it does not recurse
 	err := json.Unmarshal(data, (*fields)(v))
 	if err == nil || v.Type != "float" {
 		return err
@@ -71,6 +77,37 @@ func ValueOf(v any) Value {
 		return Value{Type: "blob", Base64: &text}
 	}
 	return Value{Type: "null"}
+}
+
+// AppendValue appends the encoding of ValueOf(v), without allocating that Value. A string must be valid UTF-8.
+func AppendValue(b []byte, v any) []byte {
+	switch v := v.(type) {
+	case int64:
+		b = append(b, `{"type":"integer","value":"`...)
+		return append(strconv.AppendInt(b, v, 10), `"}`...)
+	case float64:
+		if !math.IsNaN(v) {
+			b = append(b, `{"type":"float","value":`...)
+			return append(appendFloat(b, v), '}')
+		}
+	case string:
+		b = append(b, `{"type":"text","value":`...)
+		return append(jsonwalk.AppendString(b, v), '}')
+	case []byte:
+		b = append(b, `{"type":"blob","base64":"`...)
+		return append(base64.RawStdEncoding.AppendEncode(b, v), `"}`...)
+	}
+	return append(b, `{"type":"null"}`...)
+}
+
+func appendFloat(b []byte, f float64) []byte {
+	switch {
+	case math.IsInf(f, 1):
+		return append(b, positiveInfinity...)
+	case math.IsInf(f, -1):
+		return append(b, negativeInfinity...)
+	}
+	return jsonwalk.AppendFloat(b, f)
 }
 
 // Native converts v to nil, an int64, a float64, a string or a []byte. It returns an error if v is

@@ -11,8 +11,8 @@ import (
 // batch runs the steps of b in order, skipping those whose condition is false. A step's error is recorded in
 // the result and does not stop the batch. The whole batch fails if a condition is invalid or a step must run on
 // the primary (errNeedsPrimary).
-func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
-	result := &hrana.BatchResult{Results: make([]*hrana.StmtResult, len(b.Steps)),
+func (r *request) batch(b *hrana.Batch) (*batchResult, error) {
+	result := &batchResult{Results: make([]*stmtResult, len(b.Steps)),
 		Errors: make([]*hrana.Error, len(b.Steps)), Index: hrana.Unset}
 	for i := range b.Steps {
 		holds, err := r.evalCondition(b.Steps[i].Condition, result, i, 0)
@@ -45,7 +45,7 @@ const maxDepth = 100
 
 // evalCondition reports whether a statement in a batch should run, given its condition c and the results so
 // far. A condition that tests the result of the statement itself, or of a later statement, is an error.
-func (r *request) evalCondition(c *hrana.Condition, results *hrana.BatchResult, before, depth int) (bool, error) {
+func (r *request) evalCondition(c *hrana.Condition, results *batchResult, before, depth int) (bool, error) {
 	if c == nil {
 		return true, nil
 	}
@@ -95,9 +95,9 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := new(hrana.BatchResult)
+	all := new(batchResult)
 	for !text.done() {
-		var result *hrana.StmtResult
+		var result *stmtResult
 		if q.WantRows {
 			err = r.addResult()
 		}
@@ -110,7 +110,7 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 			return nil, err
 		case err != nil:
 			all.Results, all.Errors = append(all.Results, nil), append(all.Errors, r.clientError(err))
-			return all, nil
+			return scriptResult(q, all), nil
 		case q.WantRows:
 			all.Results, all.Errors = append(all.Results, result), append(all.Errors, nil)
 		}
@@ -118,11 +118,11 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 	if !q.WantRows {
 		return nil, nil
 	}
-	return all, nil
+	return scriptResult(q, all), nil
 }
 
 // runNext runs the first statement in text and returns the remaining text.
-func (r *request) runNext(text script, want bool) (_ *hrana.StmtResult, rest script, err error) {
+func (r *request) runNext(text script, want bool) (_ *stmtResult, rest script, err error) {
 	kind := sqltext.Classify(text.sql())
 	if kind.Begins() || kind.Ends() {
 		sql, after := sqltext.Cut(text.sql())
@@ -132,7 +132,7 @@ func (r *request) runNext(text script, want bool) (_ *hrana.StmtResult, rest scr
 	if err := r.beforeStatement(kind); err != nil {
 		return nil, text, err
 	}
-	s, rest, err := r.conn.prepare(text)
+	s, rest, err := r.conn.prepare(text, false)
 	if err != nil {
 		return nil, text, r.prepareError(err)
 	}

@@ -2,10 +2,11 @@ package engine
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 )
 
 // budget bounds the total size of the responses that are being built or sent. The size of a response is not
@@ -111,13 +112,13 @@ func (r *reservation) release() {
 // escapeCost holds, for each ASCII character, the number of bytes that its JSON escape sequence adds.
 var escapeCost = func() (cost [utf8.RuneSelf]uint8) {
 	for c := range cost {
-		quoted, _ := json.Marshal(string(rune(c))) // A string can always be encoded.
+		quoted := jsonwalk.AppendString(nil, []byte{byte(c)})
 		cost[c] = uint8(len(quoted) - len(`"c"`))
 	}
 	return cost
 }()
 
-// escapedLen returns the length of text in a JSON string.
+// escapedLen returns an upper bound on the length of text in a JSON string.
 func escapedLen[T string | []byte](text T) int {
 	n := len(text)
 	for i := 0; i < len(text); i++ {

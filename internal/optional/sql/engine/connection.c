@@ -11,7 +11,7 @@ enum {
 	FCNTL_PERSIST_WAL = 10,
 	CONFIG_FOREIGN_KEYS = 1002, CONFIG_LOAD_EXTENSION = 1005, CONFIG_NO_CHECKPOINT = 1006, CONFIG_DEFENSIVE = 1010,
 	LIMIT_LENGTH = 0, LIMIT_ATTACHED = 7, LIMIT_THREADS = 11,
-	STMTSTATUS_REPREPARE = 5, TXN_WRITE = 2,
+	PREPARE_PERSISTENT = 1, STMTSTATUS_REPREPARE = 5, TXN_WRITE = 2,
 	PROGRESS_INTERVAL = 64, /* virtual machine instructions between checks of the limits */
 };
 
@@ -131,11 +131,12 @@ int connection_exec(struct connection *c, const char *sql) {
 	return rc;
 }
 
-/* connection_prepare compiles the first statement in sql and stores its length in *used. */
-int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used) {
+/* connection_prepare compiles the first statement in sql and stores its length in *used. A statement that will be
+** cached must not use the connection's small pool of fast memory (lookaside), or none would remain for the others. */
+int connection_prepare(struct connection *c, const char *sql, int length, int cached, sqlite3_stmt **s, int *used) {
 	const char *rest = sql;
 	clear_observations(c);
-	int rc = sqlite3_prepare_v3(c->db, sql, length, 0, s, &rest);
+	int rc = sqlite3_prepare_v3(c->db, sql, length, cached ? PREPARE_PERSISTENT : 0, s, &rest);
 	*used = (int)(rest - sql);
 	observe(c);
 	return rc;

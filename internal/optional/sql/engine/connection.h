@@ -70,7 +70,7 @@ struct connection {
 int connection_open(struct connection *c, const char *path, int write, int max_value, int temp_files);
 void connection_close(struct connection *c);
 int connection_exec(struct connection *c, const char *sql);
-int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used);
+int connection_prepare(struct connection *c, const char *sql, int length, int cached, sqlite3_stmt **s, int *used);
 void connection_begin_client(struct connection *c, int64_t rowid, int64_t changes, int64_t total);
 void connection_limit(struct connection *c, int64_t ms, int waited_ms);
 int connection_foreign_keys(struct connection *c, int on);

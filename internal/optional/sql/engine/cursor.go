@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 	"time"
@@ -25,18 +24,11 @@ const flushSize = freeResponse * 3 / 4
 // cursor encodes the results of a batch of statements as one JSON entry per line. Requests other than cursor
 // requests have a nil cursor, which writes nothing.
 type cursor struct {
-	buffer  bytes.Buffer
-	encoder *json.Encoder // writes to buffer
-	step    int
+	buffer bytes.Buffer
+	step   int
 
 	to  io.Writer // nil if the response is buffered
 	err error     // the first error from writing to the client
-}
-
-func newCursor() *cursor {
-	c := new(cursor)
-	c.encoder = json.NewEncoder(&c.buffer)
-	return c
 }
 
 func (c *cursor) streaming() bool { return c != nil && c.to != nil }
@@ -44,8 +36,24 @@ func (c *cursor) streaming() bool { return c != nil && c.to != nil }
 // write encodes an entry, or does nothing if c is nil.
 func (c *cursor) write(e hrana.Entry) {
 	if c != nil {
-		_ = c.encoder.Encode(e) // The error is ignored because every value that SQLite returns can be encoded.
+		c.writeLine(e)
 	}
+}
+
+func (c *cursor) writeLine(message any) {
+	line, _ := hrana.Marshal(message) // Strings and integers can always be encoded.
+	c.buffer.Write(line)
+	c.buffer.WriteByte('\n')
+}
+
+// The text around the row in an entry.
+const rowStart, rowEnd = `{"type":"row","row":`, "}\n"
+
+// writeRow encodes the entry of a row, which takes at most size bytes.
+func (c *cursor) writeRow(cells []cell, size int) {
+	c.buffer.Grow(size)
+	line := appendRow(append(c.buffer.AvailableBuffer(), rowStart...), cells)
+	c.buffer.Write(append(line, rowEnd...))
 }
 
 // begin writes the step_begin entry, which lists the result columns of the batch's current statement.
@@ -162,7 +170,7 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 		baton = r.baton("", false).String()
 	}
 	r.cannotMove, r.cursor.to = true, rows.Stream()
-	_ = r.cursor.encoder.Encode(hrana.CursorHead{Baton: &baton})
+	r.cursor.writeLine(hrana.CursorHead{Baton: &baton})
 	err := r.holdSnapshot(p.Requests[0].Batch)
 	if err == nil {
 		_, err = r.batch(p.Requests[0].Batch)

@@ -88,6 +88,18 @@ func TestStatements(t *testing.T) {
 	}
 }
 
+func TestBriefScriptResults(t *testing.T) {
+	c := newClient(t)
+	got := c.post(hrana.FormPipeline, `{"requests":[{"type":"sequence","want_rows":true,"brief":true,`+
+		`"sql":"INSERT INTO t(id) VALUES(7); SELECT NULL AS a; SELECT nosuch; SELECT 2"}]}`).Body.String()
+	const want = `"step_results":[{"affected_row_count":1,"last_insert_rowid":"7"},` +
+		`{"cols":[{"name":"a","decltype":null}],"rows":[[{"type":"null"}]],"affected_row_count":0,"last_insert_rowid":"7"},null],` +
+		`"step_errors":[null,null,{"message":`
+	if !strings.Contains(got, want) {
+		t.Errorf("got %s\nwant it to contain %s", got, want)
+	}
+}
+
 // Results on the cursor endpoint have the same format whether the server streams or buffers them. The server
 // buffers them if a statement writes or fails to compile.
 func TestCursor(t *testing.T) {

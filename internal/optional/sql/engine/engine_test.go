@@ -78,6 +78,16 @@ func (c *client) pipeline(requests ...hrana.Request) ([]hrana.Result, error) {
 	return answer.Results, nil
 }
 
+func (e encodedRows) decode(t *testing.T) [][]hrana.Value {
+	t.Helper()
+	text, _ := e.MarshalJSON()
+	rows, err := hrana.Unmarshal[[][]hrana.Value](text)
+	if err != nil {
+		t.Errorf("%.100s: %v", text, err)
+	}
+	return *rows
+}
+
 // run runs one statement and returns its rows as text, or its error.
 func (c *client) run(sql string, args ...any) string {
 	c.t.Helper()
@@ -93,7 +103,7 @@ func (c *client) run(sql string, args ...any) string {
 		return e.Code + ": " + e.Message
 	}
 	var rows []string
-	for _, row := range results[0].Response.Result.(*hrana.StmtResult).Rows {
+	for _, row := range results[0].Response.Result.(*stmtResult).Rows.decode(c.t) {
 		var values []string
 		for _, v := range row {
 			native, err := v.Native()
@@ -146,7 +156,7 @@ func TestValuesAsTheyAre(t *testing.T) {
 	if err != nil || results[0].Error != nil {
 		t.Fatal(err, results[0].Error)
 	}
-	if row := results[0].Response.Result.(*hrana.StmtResult).Rows[0]; row[0].Value != "x" || row[1].Value != "y" || row[2].Value != "z" {
+	if row := results[0].Response.Result.(*stmtResult).Rows.decode(t)[0]; row[0].Value != "x" || row[1].Value != "y" || row[2].Value != "z" {
 		t.Errorf("named arguments came as %v", row)
 	}
 }
@@ -307,7 +317,7 @@ func TestBatch(t *testing.T) {
 	if err != nil || results[0].Error != nil {
 		t.Fatal(err, results)
 	}
-	got := results[0].Response.Result.(*hrana.BatchResult)
+	got := results[0].Response.Result.(*batchResult)
 	var done []string
 	for i := range b.Steps {
 		done = append(done, fmt.Sprint(got.Results[i] != nil, got.Errors[i] != nil))

@@ -21,7 +21,7 @@ const (
 )
 
 // execute runs one statement.
-func (r *request) execute(q *hrana.Stmt) (_ *hrana.StmtResult, err error) {
+func (r *request) execute(q *hrana.Stmt) (_ *stmtResult, err error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func (r *request) execute(q *hrana.Stmt) (_ *hrana.StmtResult, err error) {
 		}
 	}
 	if r.endsLostTransaction(kind) {
-		result := &hrana.StmtResult{Cols: []hrana.Col{}, Rows: [][]hrana.Value{}}
+		result := &stmtResult{Cols: []hrana.Col{}}
 		r.cursor.begin(result.Cols)
 		return result, nil
 	}
@@ -119,7 +119,7 @@ func (r *request) beforeWrite() error {
 
 // run binds the arguments of q to the prepared statement s, executes s and releases it. The time limit of the
 // open transaction applies, or else the limit for a single statement.
-func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, error) {
+func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*stmtResult, error) {
 	c, open, write := r.conn, r.inTransaction(), !s.readonly && !s.explain
 	if r.oldTxn && !s.kind.ControlsTransaction() {
 		// This statement runs in a transaction that an earlier request started on this node. The request can no
@@ -142,7 +142,7 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	}
 	limit := timeoutsFor(r.task, open || r.cursor.streaming(), write || c.writing()).total
 	deadline := begun.Add(limit)
-	result := &hrana.StmtResult{Rows: [][]hrana.Value{}, Index: hrana.Unset}
+	result := &stmtResult{Index: hrana.Unset}
 	err, expired := error(errInterrupted), true
 	if start.Before(deadline) {
 		c.limit(deadline.Sub(start), r.waited)
@@ -207,7 +207,7 @@ func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 // readRows runs s to completion and stores its columns and rows in result. If the client used a cursor request,
 // which returns rows one per line, the rows go to r.cursor instead. If a row cannot be returned, the
 // statement's writes are rolled back.
-func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadline time.Time) error {
+func (r *request) readRows(s *stmt, result *stmtResult, out output, deadline time.Time) error {
 	defer s.reset()
 	more, err := s.step(out == keepRows)
 	if err == nil && s.kind == sqltext.BeginWrite && s.c.fenced() {
@@ -235,10 +235,10 @@ func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadli
 }
 
 // addRow adds the current row of s to result, or writes it to the cursor.
-func (r *request) addRow(s *stmt, result *hrana.StmtResult, deadline time.Time) error {
+func (r *request) addRow(s *stmt, result *stmtResult, deadline time.Time) error {
 	cells, size := s.row(), len("[],")
 	if r.cursor != nil {
-		size = len(`{"type":"row","row":[]}` + "\n")
+		size = len(rowStart + "[]" + rowEnd)
 	}
 	for i := range cells {
 		if cells[i].isText() && !utf8.Valid(cells[i].data()) {
@@ -250,16 +250,12 @@ func (r *request) addRow(s *stmt, result *hrana.StmtResult, deadline time.Time) 
 	if err := r.charge(size); err != nil {
 		return err
 	}
-	row := make([]hrana.Value, len(cells))
-	for i := range cells {
-		row[i] = hrana.ValueOf(cells[i].native())
+	if r.cursor != nil {
+		r.cursor.writeRow(cells, size)
+		return r.flushRows(s, deadline)
 	}
-	if r.cursor == nil {
-		result.Rows = append(result.Rows, row)
-		return nil
-	}
-	r.cursor.write(hrana.Entry{Type: "row", Row: row})
-	return r.flushRows(s, deadline)
+	result.Rows.add(cells, size)
+	return nil
 }
 
 // colsSize estimates the number of bytes that cols occupy in a JSON response.

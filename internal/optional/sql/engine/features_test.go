@@ -81,7 +81,7 @@ func TestAlterTableReturnsNoColumns(t *testing.T) {
 		if results[0].Error != nil {
 			t.Fatalf("%s: %v", sql, results[0].Error)
 		}
-		if cols := results[0].Response.Result.(*hrana.StmtResult).Cols; len(cols) != want {
+		if cols := results[0].Response.Result.(*stmtResult).Cols; len(cols) != want {
 			t.Errorf("%s returns the columns %v, want %d", sql, cols, want)
 		}
 	}

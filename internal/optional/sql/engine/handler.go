@@ -9,7 +9,6 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 
-	"github.com/lsnode/lsnode/internal/optional/sql/fastjson"
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
@@ -30,7 +29,7 @@ func (h *handler) Run(ctx context.Context, t worker.Task, pipeline []byte, w wor
 	if limit := t.Limits.Memory; limit > 0 && h.memory.Swap(limit) != limit {
 		debug.SetMemoryLimit(baseMemory + limit)
 	}
-	p, err := fastjson.DecodePipeline(pipeline)
+	p, err := hrana.FormPipeline.Read(pipeline)
 	if err != nil {
 		w.Send(http.StatusBadRequest, false, fmt.Appendf(nil, "read request: %v", err))
 		return
@@ -52,7 +51,7 @@ func (h *handler) Run(ctx context.Context, t worker.Task, pipeline []byte, w wor
 		w.End()
 		return
 	}
-	body, err := fastjson.EncodeAnswer(t.Form, out.Answer, out.Entries)
+	body, err := out.encode(t.Form)
 	if err != nil { // The SQL has already run, so the client must not be told that it had no effect.
 		failed := p.Failed(&hrana.Error{Code: hrana.OutcomeUnknown, Message: fmt.Sprintf("encode response: %v", err)})
 		body, _ = t.Form.Write(&failed, nil) // An answer that holds only errors can always be encoded.

@@ -106,9 +106,31 @@ func TestRefusalKeepsStream(t *testing.T) {
 	}
 	c.task.Primary = true
 	results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQLID: &id}})
-	if err != nil || results[0].Error != nil || results[0].Response.Result.(*hrana.StmtResult).Rows[0][0].Value != "2" {
+	if err != nil || results[0].Error != nil || results[0].Response.Result.(*stmtResult).Rows.decode(t)[0][0].Value != "2" {
 		t.Errorf("%+v, %v", results, err)
 	}
+}
+
+// While other responses use all the memory, a script must not start and then fail halfway.
+func TestScriptWaitsForMemoryBeforeItRuns(t *testing.T) {
+	c := newClient(t)
+	others := reservation{budget: &c.server.budget, limit: budgetFor(c.task)}
+	others.add(others.limit + 1)
+	sql := strings.Repeat("INSERT INTO t DEFAULT VALUES;", maxScriptResults)
+	script := hrana.Request{Type: "sequence", SQL: &sql, WantRows: true}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	if _, commits, err := c.server.Run(ctx, c.task, &hrana.Pipeline{Requests: []hrana.Request{script}}); !errors.Is(err, errBusy) {
+		t.Errorf("got %d commits and error %v, want %v", commits, err, errBusy)
+	}
+	others.release()
+
+	// The second script exceeds the estimate, so it reserves memory while it runs.
+	c.task.Time = time.Minute
+	c.want("", "BEGIN")
+	_, err := c.pipeline(script, script)
+	testenv.Must(t, err)
+	c.want("2002", "COMMIT", "SELECT count(*) FROM t")
 }
 
 // Unsent responses count against a shared memory budget. One response at a time may exceed the budget so that
@@ -153,7 +175,7 @@ func TestResponseWithoutRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all := results[0].Response.Result.(*hrana.BatchResult).Errors; len(all) == 40_000 || all[len(all)-1].Code != hrana.ResponseTooLarge {
+	if all := results[0].Response.Result.(*batchResult).Errors; len(all) == 40_000 || all[len(all)-1].Code != hrana.ResponseTooLarge {
 		t.Errorf("a script of 40,000 statements has %d results", len(all))
 	}
 	name := strings.Repeat("n", 60_000)

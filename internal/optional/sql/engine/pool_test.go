@@ -213,7 +213,7 @@ func TestSchemaChanges(t *testing.T) {
 	c.application("ALTER TABLE u ADD b DEFAULT 2")
 	query := "SELECT * FROM u"
 	results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &query}})
-	if err != nil || len(results[0].Response.Result.(*hrana.StmtResult).Cols) != 2 {
+	if err != nil || len(results[0].Response.Result.(*stmtResult).Cols) != 2 {
 		t.Errorf("the columns of a cached statement: %+v, %v", results, err)
 	}
 	c.application("ALTER TABLE u ADD c")

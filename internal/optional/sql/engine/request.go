@@ -27,6 +27,7 @@ type request struct {
 	memory    *reservation
 	bytesLeft int // bytes left before the response size limit
 	results   int // number of results for which memory is reserved
+	spare     int // how many of those results are for statements of scripts that have not run yet
 	commits   int
 	oldTxn    bool // a transaction that an earlier request started on this node is still open
 	// cannotMove is set if the request cannot be repeated on another node, because it depends on this node's
@@ -200,9 +201,13 @@ func (r *request) charge(n int) error {
 	return nil
 }
 
-// addResult charges the result of one statement of a script. Other results are charged before the request runs.
-// That is not possible for a script, whose number of statements is not known in advance.
+// addResult charges the result of one statement of a script, unless the estimate of [scriptResults] covers it. All
+// other results are charged before the request runs.
 func (r *request) addResult() error {
+	if r.spare > 0 {
+		r.spare--
+		return nil
+	}
 	if r.results++; r.results > r.memory.limit/resultSize {
 		return &hrana.Error{Code: hrana.ResponseTooLarge,
 			Message: "the script has too many statements, and this one was not run; split it, or raise --sql-memory"}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 	"github.com/lsnode/lsnode/node/api/hrana"
@@ -11,6 +12,21 @@ import (
 // first freeText bytes of its column list or error therefore do not count against maxResponse. The number of
 // statements bounds them.
 const freeText = 512
+
+// maxScriptResults limits [scriptResults], because a script's semicolons may be in its values. It covers a request of
+// "lsnode sql".
+const maxScriptResults = 1000
+
+// scriptResults estimates how many results the scripts in p return. Their memory is reserved before p runs. If memory
+// is short, the request then waits or is rejected as a whole, instead of failing after some statements have committed.
+func scriptResults(p *hrana.Pipeline) (n int) {
+	for i := range p.Requests {
+		if q := &p.Requests[i]; q.WantRows && q.SQL != nil {
+			n += strings.Count(*q.SQL, ";") + 1
+		}
+	}
+	return min(n, maxScriptResults)
+}
 
 // chargeText is like [request.charge] for a statement's column list or error.
 func (r *request) chargeText(n int) error {

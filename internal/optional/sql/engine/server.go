@@ -61,6 +61,14 @@ type Outcome struct {
 // Release returns the response's memory to the server's budget. Call it once the response has been sent.
 func (o *Outcome) Release() { o.memory.release() }
 
+// encode returns the body of a buffered response.
+func (o *Outcome) encode(form hrana.Form) ([]byte, error) {
+	if form == hrana.FormPipeline {
+		return hrana.MarshalSized(o.Answer, o.memory.used)
+	}
+	return form.Write(o.Answer, o.Entries)
+}
+
 // Execute runs a pipeline (a list of SQL requests). The rows argument is used only for a cursor request or a
 // dump. Canceling ctx interrupts the pipeline. An error, such as errNeedsPrimary, errBusy or errTooLong, means
 // that the pipeline had no effect.
@@ -79,10 +87,12 @@ func (s *Server) Execute(ctx context.Context, t worker.Task, p *hrana.Pipeline, 
 			results += len(b.Steps)
 		}
 	}
-	if most := out.memory.limit / resultSize; results > most {
+	most := out.memory.limit / resultSize
+	if results > most {
 		return nil, fmt.Errorf("%w: %d, and at most %d fit in memory; split it, or raise --sql-memory", errTooLong, results, most)
 	}
-	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, results: results, bytesLeft: maxResponse}
+	spare := min(scriptResults(p), most-results)
+	r := &request{server: s, ctx: ctx, task: t, memory: &out.memory, results: results + spare, spare: spare, bytesLeft: maxResponse}
 	if err := r.serve(p, rows, out); err != nil {
 		out.Release()
 		return nil, err
@@ -128,7 +138,7 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 	}
 	r.watch()
 	if r.task.Form == hrana.FormCursor {
-		r.cursor = newCursor()
+		r.cursor = new(cursor)
 		if r.canStream(p) {
 			out.Streamed = true
 			return r.streamCursor(p, rows)

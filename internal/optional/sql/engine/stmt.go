@@ -66,14 +66,15 @@ func (t script) sql() string { return string(t[:len(t)-1]) }
 func (t script) done() bool { return sqltext.IsEmpty(t.sql()) }
 
 // prepare compiles the first statement of text and returns the remaining text. It fails if there is no
-// statement.
-func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
+// statement. The cached argument is true if the caller will retain the statement.
+func (c *conn) prepare(text script, cached bool) (_ *stmt, rest script, err error) {
 	c.checkSchema()
 	var (
 		handle *C.sqlite3_stmt
 		used   C.int
 	)
-	rc := C.connection_prepare(c.c, (*C.char)(unsafe.Pointer(unsafe.StringData(string(text)))), C.int(len(text)), &handle, &used)
+	rc := C.connection_prepare(c.c, (*C.char)(unsafe.Pointer(unsafe.StringData(string(text)))), C.int(len(text)),
+		cBool(cached), &handle, &used)
 	if rc != 0 {
 		err = c.fail(rc)
 	} else if handle == nil {
@@ -116,7 +117,10 @@ var (
 )
 
 // prepareSingle compiles sql, which must contain exactly one statement.
-func (c *conn) prepareSingle(sql string) (*stmt, error) {
+func (c *conn) prepareSingle(sql string) (*stmt, error) { return c.compileSingle(sql, false) }
+
+// compileSingle implements prepareSingle. See [conn.prepare] for the cached argument.
+func (c *conn) compileSingle(sql string, cached bool) (*stmt, error) {
 	if values, ok := dump.SchemaInsert(sql); ok {
 		return c.prepareSchemaInsert(values)
 	}
@@ -124,7 +128,7 @@ func (c *conn) prepareSingle(sql string) (*stmt, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, rest, err := c.prepare(text)
+	s, rest, err := c.prepare(text, cached)
 	if err == nil && !rest.done() {
 		s.finalize()
 		return nil, errManyStatements
@@ -142,8 +146,9 @@ func (c *conn) prepareCached(sql string) (*stmt, error) {
 		}
 		return s, nil
 	}
-	s, err := c.prepareSingle(sql)
-	if err != nil || !cacheable(s.kind) || len(sql) > maxCachedText {
+	cached := len(sql) <= maxCachedText && cacheable(sqltext.Classify(sql))
+	s, err := c.compileSingle(sql, cached)
+	if err != nil || !cached || !cacheable(s.kind) {
 		return s, err
 	}
 	if len(c.cache) >= maxCached {
@@ -354,6 +359,21 @@ func (v *cell) native() any {
 		return v.data()
 	}
 	return nil
+}
+
+// appendJSON appends the cell as a [hrana.Value]. It avoids [cell.native], whose result is allocated.
+func (v *cell) appendJSON(b []byte) []byte {
+	switch v.c.kind {
+	case typeInteger:
+		return hrana.AppendValue(b, int64(v.c.integer))
+	case typeFloat:
+		return hrana.AppendValue(b, float64(v.c.real))
+	case typeText:
+		return hrana.AppendValue(b, unsafe.String((*byte)(v.c.bytes), v.c.length))
+	case typeBlob:
+		return hrana.AppendValue(b, v.data())
+	}
+	return hrana.AppendValue(b, nil)
 }
 
 // size returns an upper bound on the number of bytes that the cell occupies in a JSON response.

@@ -1,0 +1,54 @@
+package hrana
+
+import (
+	"bytes"
+	"encoding/json"
+
+	jsonv2 "github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// This file encodes and decodes messages with the successor of encoding/json, which is several times faster. Both
+// packages read the same field tags. Optional pointers and numbers have the tag omitzero, because the two disagree
+// about omitempty.
+
+// fields is a [Value] without methods, so decoding it does not call [Value.UnmarshalJSON].
+type fields Value
+
+var decoding = jsonv2.JoinOptions(
+	jsonv2.RejectUnknownMembers(true), // A name that differs only in case is unknown too.
+	jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(func(d *jsontext.Decoder, v *Value) error {
+		return jsonv2.UnmarshalDecode(d, (*fields)(v))
+	})),
+)
+
+// Unmarshal decodes a message of type T, with the same result and error as encoding/json. The result does not refer
+// to body.
+func Unmarshal[T any](body []byte) (*T, error) {
+	if message := new(T); jsonv2.Unmarshal(body, message, decoding) == nil {
+		return message, nil
+	}
+	// The fast decoder rejects everything on which the two may differ, such as an unknown or repeated field.
+	message := new(T)
+	return message, json.Unmarshal(body, message)
+}
+
+var encoding = jsonv2.JoinOptions(
+	jsonv2.FormatNilSliceAsNull(true),
+	jsontext.AllowInvalidUTF8(true),    // Column names and error messages may hold any bytes.
+	jsontext.AllowDuplicateNames(true), // There are none, and checking costs time.
+	jsontext.PreserveRawStrings(true),  // Rows that are already encoded need no second encoding.
+	jsontext.EscapeForJS(true),         // Some readers of JSON lines also split at U+2028 and U+2029.
+)
+
+// Marshal encodes a message like encoding/json, but does not escape HTML. An escape takes six bytes, which would
+// inflate a message toward its size limit.
+func Marshal(message any) ([]byte, error) { return jsonv2.Marshal(message, encoding) }
+
+// MarshalSized is like [Marshal] for a message of at most about size bytes. A large message is then not copied
+// repeatedly while it grows.
+func MarshalSized(message any, size int) ([]byte, error) {
+	body := bytes.NewBuffer(make([]byte, 0, size+size/3)) // The encoder doubles a buffer that is four fifths full.
+	err := jsonv2.MarshalWrite(body, message, encoding)
+	return body.Bytes(), err
+}
