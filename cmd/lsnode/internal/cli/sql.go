@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cmd/lsnode/internal/shell"
+	"github.com/lsnode/lsnode/internal/sys/maxprocs"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -45,6 +46,9 @@ func (c *sqlCmd) Run(a *app) error {
 			return a.request(&c.localFlags, 0, func(context.Context) error { return err })
 		},
 	})
+	pacing, stop := context.WithCancel(a.ctx)
+	defer stop()
+	go maxprocs.PaceGC(pacing) // A long script makes much garbage on a small heap.
 	if c.SQL != "" || a.in == nil {
 		return session.RunScript(a.ctx, strings.NewReader(c.SQL))
 	}

@@ -2,7 +2,9 @@ package shell
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/lsnode/lsnode/internal/optional/sql/dump"
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
@@ -19,6 +21,19 @@ func (b batch) has(kinds ...kind) bool {
 // batch.
 func (b batch) onlyQueries() bool {
 	return !slices.ContainsFunc(b, func(st statement) bool { return st.kind != kindQuery })
+}
+
+// onlyChanges reports whether every statement in b just changes rows, as most of a dump does. Such a batch behaves the
+// same if it is sent as one script, which the node reads and runs much faster.
+func (b batch) onlyChanges() bool {
+	for _, st := range b {
+		_, addsVirtualTable := dump.SchemaInsert(st.text) // The node permits that only outside a script.
+		hasZeroByte := strings.Contains(st.text, "\x00")  // The node would reject the whole script.
+		if sqltext.Classify(st.text) != sqltext.Change || addsVirtualTable || hasZeroByte {
+			return false
+		}
+	}
+	return true
 }
 
 // The split function divides statements into batches, one per request. The open parameter is true if a
@@ -69,7 +84,10 @@ type step struct {
 //
 // After statements such as BEGIN and COMMIT, plan adds a probe: a "SELECT 1" with the condition is_autocommit.
 // If the probe runs, the shell knows that no transaction is open.
-func (b batch) plan() (*hrana.Batch, []step) {
+func (b batch) plan() (hrana.Request, []step) {
+	if b.onlyChanges() {
+		return b.planScript()
+	}
 	var (
 		request  hrana.Batch
 		steps    []step
@@ -89,5 +107,15 @@ func (b batch) plan() (*hrana.Batch, []step) {
 			add(step{statement: i, probe: true}, &hrana.Condition{Type: "is_autocommit"}, "SELECT 1")
 		}
 	}
-	return &request, steps
+	return hrana.Request{Type: "batch", Batch: &request}, steps
+}
+
+// planScript is like [batch.plan], but joins the statements into a script. They need no separator, because only the
+// last statement of the input can lack a semicolon.
+func (b batch) planScript() (hrana.Request, []step) {
+	texts, steps := make([]string, len(b)), make([]step, len(b))
+	for i, st := range b {
+		texts[i], steps[i] = st.text, step{statement: i}
+	}
+	return hrana.Request{Type: "sequence", SQL: new(strings.Join(texts, "")), WantRows: true, Brief: true}, steps
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/sys/sqltext"
-	"github.com/lsnode/lsnode/node/api/hrana"
 )
 
 const help = `End each SQL statement with a semicolon. A statement may span several lines.
@@ -70,13 +69,13 @@ func (r *run) printQuery(ctx context.Context, sql string) error {
 	if err != nil {
 		return err
 	}
-	r.printer.begin(result.Cols)
-	for _, row := range result.Rows {
+	r.printer.begin(result.cols)
+	for _, row := range result.rows {
 		if err := r.printer.row(row); err != nil {
 			return err
 		}
 	}
-	r.printer.end(0, nil)
+	r.printer.end(effect{})
 	return nil
 }
 
@@ -91,7 +90,7 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 	if err != nil {
 		return err
 	}
-	for _, row := range result.Rows {
+	for _, row := range result.rows {
 		sql := textAt(row, 0)
 		switch rest, isTable := strings.CutPrefix(sql, "CREATE TABLE "); {
 		case isTable && (strings.HasPrefix(rest, `"`) || strings.HasPrefix(rest, "'")):
@@ -112,11 +111,11 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 // table. It returns "" if the columns cannot be determined or a name contains "*/".
 func (r *run) columnComment(ctx context.Context, table string) string {
 	info, err := r.query(ctx, "PRAGMA table_info("+sqltext.QuoteString(table)+")")
-	if err != nil || len(info.Rows) == 0 {
+	if err != nil || len(info.rows) == 0 {
 		return ""
 	}
 	var columns []string
-	for _, row := range info.Rows {
+	for _, row := range info.rows {
 		columns = append(columns, quoteName(textAt(row, 1)))
 	}
 	list := quoteName(table) + "(" + strings.Join(columns, ",") + ")"
@@ -127,12 +126,11 @@ func (r *run) columnComment(ctx context.Context, table string) string {
 }
 
 // textAt returns a column of row as text.
-func textAt(row []hrana.Value, column int) string {
+func textAt(row []value, column int) string {
 	if column >= len(row) {
 		return ""
 	}
-	v, _ := row[column].Native()
-	return formatValue(v)
+	return row[column].String()
 }
 
 var plainName = regexp.MustCompile(`^[A-Za-z_]\w*$`)

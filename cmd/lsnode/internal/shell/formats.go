@@ -2,56 +2,22 @@ package shell
 
 import (
 	"bufio"
-	"encoding/hex"
+	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"math"
-	"strconv"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 	"github.com/lsnode/lsnode/internal/sys/termtext"
 )
 
 // maxCell is the number of characters at which the table format truncates a value.
 const maxCell = 200
-
-// formatValue formats a value for display: text without quotes, a blob as x'…', and nil as NULL.
-func formatValue(v any) string {
-	switch v := v.(type) {
-	case string:
-		return v
-	case []byte:
-		return "x'" + hex.EncodeToString(v) + "'"
-	case int64:
-		return strconv.FormatInt(v, 10)
-	case float64:
-		return formatReal(v)
-	}
-	return "NULL"
-}
-
-// formatReal formats f in the notation of the sqlite3 shell. A finite number always has a decimal point. It has
-// an exponent if its magnitude is nonzero and below 1e-4, or at least 1e15. Whereas sqlite3 rounds to 15
-// digits, formatReal prints as many as are needed to read the same number back.
-func formatReal(f float64) string {
-	if math.IsInf(f, 0) {
-		return strings.TrimPrefix(strconv.FormatFloat(f, 'g', -1, 64), "+")
-	}
-	notation := byte('f')
-	if size := math.Abs(f); size != 0 && (size < 1e-4 || size >= 1e15) {
-		notation = 'e'
-	}
-	digits, exponent, hasExponent := strings.Cut(strconv.FormatFloat(f, notation, -1, 64), "e")
-	if !strings.Contains(digits, ".") {
-		digits += ".0"
-	}
-	if hasExponent {
-		return digits + "e" + exponent
-	}
-	return digits
-}
 
 // printable replaces tabs with spaces, and other characters that could control a terminal with question
 // marks.
@@ -78,45 +44,89 @@ func truncate(text string, limit int) string {
 	return text
 }
 
+// headerRow returns the names of columns as a row, or nil if there are none.
+func headerRow(columns []string) (row []value) {
+	for _, name := range columns {
+		row = append(row, textValue(name))
+	}
+	return row
+}
+
 // tableEncoder writes rows as aligned columns, one page (batch of rows) at a time. A later page can widen a
 // column, but never narrows it.
 type tableEncoder struct {
 	out    *bufio.Writer
-	header []any // column names; nil once they are written
+	header []value // column names; nil once they are written
 	widths []int
+
+	// The cells of the current page, row by row, and their text. Each page reuses this memory.
+	cells []tableCell
+	text  []byte
+}
+
+// tableCell is a formatted value.
+type tableCell struct {
+	text  []byte
+	width int // in characters
 }
 
 func (t *tableEncoder) begin(columns []string) {
-	t.header, t.widths = nil, make([]int, len(columns))
-	for _, name := range columns {
-		t.header = append(t.header, name)
+	t.header, t.widths = headerRow(columns), make([]int, len(columns))
+}
+
+func (t *tableEncoder) page(rows [][]value) {
+	if len(t.widths) == 0 {
+		return
+	}
+	t.cells, t.text = t.cells[:0], t.text[:0]
+	t.addRow(t.header)
+	t.header = nil
+	for _, row := range rows {
+		t.addRow(row)
+	}
+	for cells := range slices.Chunk(t.cells, len(t.widths)) {
+		t.writeLine(cells)
 	}
 }
 
-func (t *tableEncoder) page(rows [][]any) {
-	if t.header != nil {
-		rows, t.header = append([][]any{t.header}, rows...), nil
+// addRow formats a row, and widens the columns to fit it.
+func (t *tableEncoder) addRow(row []value) {
+	for column, v := range row {
+		start := len(t.text)
+		t.text = appendCell(t.text, v)
+		cell := tableCell{text: t.text[start:], width: utf8.RuneCount(t.text[start:])}
+		t.cells, t.widths[column] = append(t.cells, cell), max(t.widths[column], cell.width)
 	}
-	lines := make([][]string, len(rows))
-	for i, row := range rows {
-		for column, v := range row {
-			cell := printable(truncate(formatValue(v), maxCell))
-			lines[i] = append(lines[i], cell)
-			t.widths[column] = max(t.widths[column], utf8.RuneCountInString(cell))
-		}
+}
+
+// appendCell formats v as a short, printable text.
+func appendCell(b []byte, v value) []byte {
+	v.data = v.data[:min(len(v.data), (maxCell+1)*utf8.UTFMax)] // The rest cannot be shown.
+	start := len(b)
+	b = v.append(b)
+	if text := b[start:]; len(text) > maxCell || !isPrintableASCII(text) {
+		return append(b[:start], printable(truncate(string(text), maxCell))...)
 	}
-	for _, cells := range lines {
-		// Write the padding only when a nonempty cell follows, so that no line ends in padding.
-		padding := 0
-		for column, cell := range cells {
-			if cell != "" {
-				t.out.WriteString(strings.Repeat(" ", padding) + cell)
-				padding = 0
+	return b
+}
+
+func isPrintableASCII(text []byte) bool {
+	return !slices.ContainsFunc(text, func(c byte) bool { return c < ' ' || c > '~' })
+}
+
+func (t *tableEncoder) writeLine(cells []tableCell) {
+	// Write the padding only when a nonempty cell follows, so that no line ends in padding.
+	line, padding := t.out.AvailableBuffer(), 0
+	for column, cell := range cells {
+		if len(cell.text) > 0 {
+			for ; padding > 0; padding-- {
+				line = append(line, ' ')
 			}
-			padding += t.widths[column] - utf8.RuneCountInString(cell) + 2
+			line = append(line, cell.text...)
 		}
-		t.out.WriteByte('\n')
+		padding += t.widths[column] - cell.width + 2
 	}
+	t.out.Write(append(line, '\n'))
 }
 
 func (*tableEncoder) end(int64, int64, bool) {}
@@ -128,6 +138,7 @@ type csvEncoder struct {
 	out         *bufio.Writer
 	spreadsheet bool
 	wroteMark   bool
+	line        []byte // reused for each row
 }
 
 func (c *csvEncoder) begin(columns []string) {
@@ -138,49 +149,61 @@ func (c *csvEncoder) begin(columns []string) {
 		c.out.WriteString("\ufeff") // Without a byte order mark, Excel assumes a legacy encoding.
 		c.wroteMark = true
 	}
-	header := make([]any, len(columns))
-	for i, name := range columns {
-		header[i] = name
-	}
-	c.page([][]any{header})
+	c.page([][]value{headerRow(columns)})
 }
 
-func (c *csvEncoder) page(rows [][]any) {
+func (c *csvEncoder) page(rows [][]value) {
 	for _, row := range rows {
+		c.line = c.line[:0]
 		for i, v := range row {
 			if i > 0 {
-				c.out.WriteByte(',')
+				c.line = append(c.line, ',')
 			}
-			c.out.WriteString(c.field(v))
+			c.line = c.appendField(c.line, v)
 		}
-		c.out.WriteByte('\n')
+		c.line = append(c.line, '\n')
+		c.out.Write(c.line)
 	}
 }
 
-func (c *csvEncoder) field(v any) string {
-	var text string
-	switch v := v.(type) {
-	case nil:
-		return ""
-	case string:
-		text = v
-	case []byte:
-		if text = string(v); c.spreadsheet {
-			text = formatValue(v)
-		}
-	default:
-		return formatValue(v)
-	}
-	trimmed := strings.TrimLeftFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
-	if first, _ := utf8.DecodeRuneInString(trimmed); c.spreadsheet && strings.ContainsRune("=+-@＝＋－＠", first) {
-		text = "'" + text
-	}
+func (c *csvEncoder) appendField(b []byte, v value) []byte {
+	switch {
+	case v.typ == typeNull:
+		return b
+	case v.typ == typeInteger, v.typ == typeReal:
+		return v.append(b)
 	// In spreadsheet mode, quote all text, because spreadsheets in some locales also split fields at semicolons
 	// and tabs.
-	if c.spreadsheet || text == "" || strings.TrimLeftFunc(text, unicode.IsSpace) != text || strings.ContainsAny(text, ",\"\r\n") {
-		return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+	case !c.spreadsheet && !needsQuotes(v.data):
+		return append(b, v.data...)
 	}
-	return text
+	b = append(b, '"')
+	if c.spreadsheet && v.typ == typeBlob {
+		return append(v.append(b), '"')
+	}
+	if c.spreadsheet && startsFormula(v.data) {
+		b = append(b, '\'')
+	}
+	for part := range bytes.SplitAfterSeq(v.data, []byte(`"`)) {
+		if b = append(b, part...); bytes.HasSuffix(part, []byte(`"`)) {
+			b = append(b, '"')
+		}
+	}
+	return append(b, '"')
+}
+
+// needsQuotes reports whether a CSV reader could misread text if it had no quotes.
+func needsQuotes(text []byte) bool {
+	first, _ := utf8.DecodeRune(text)
+	isSpecial := func(c byte) bool { return c == ',' || c == '"' || c == '\r' || c == '\n' }
+	return len(text) == 0 || unicode.IsSpace(first) || slices.ContainsFunc(text, isSpecial)
+}
+
+// startsFormula reports whether a spreadsheet could evaluate text.
+func startsFormula(text []byte) bool {
+	trimmed := bytes.TrimLeftFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
+	first, _ := utf8.DecodeRune(trimmed)
+	return strings.ContainsRune("=+-@＝＋－＠", first)
 }
 
 func (*csvEncoder) end(int64, int64, bool) {}
@@ -189,7 +212,8 @@ func (*csvEncoder) close()                 {}
 // jsonEncoder writes an indented array with one object per statement. A blob is written as {"base64":"…"}.
 type jsonEncoder struct {
 	out           *bufio.Writer
-	results, rows int // how many results have been written, and how many rows of the current result
+	results, rows int    // how many results have been written, and how many rows of the current result
+	row           []byte // reused for each row
 }
 
 func (j *jsonEncoder) begin(columns []string) {
@@ -198,26 +222,44 @@ func (j *jsonEncoder) begin(columns []string) {
 		separator = "["
 	}
 	j.results, j.rows = j.results+1, 0
-	fmt.Fprintf(j.out, "%s\n  {\n    \"columns\": %s,\n    \"rows\": [", separator, indented(columns, "    "))
+	names, _ := json.MarshalIndent(columns, "    ", "  ") // Strings can always be encoded.
+	fmt.Fprintf(j.out, "%s\n  {\n    \"columns\": %s,\n    \"rows\": [", separator, names)
 }
 
-func (j *jsonEncoder) page(rows [][]any) {
+func (j *jsonEncoder) page(rows [][]value) {
 	for _, row := range rows {
-		for i, v := range row {
-			switch v := v.(type) {
-			case []byte:
-				row[i] = map[string][]byte{"base64": v}
-			case float64:
-				if math.IsInf(v, 0) { // JSON has no infinity, but parsers read 9e999 as infinity.
-					row[i] = json.Number(strings.Replace(formatReal(v), "Inf", "9e999", 1))
-				}
-			}
-		}
+		b := j.row[:0]
 		if j.rows++; j.rows > 1 {
-			j.out.WriteByte(',')
+			b = append(b, ',')
 		}
-		fmt.Fprintf(j.out, "\n      %s", indented(row, "      "))
+		b = append(b, "\n      ["...)
+		for i, v := range row {
+			if i > 0 {
+				b = append(b, ',')
+			}
+			b = appendJSON(append(b, "\n        "...), v)
+		}
+		j.row = append(b, "\n      ]"...)
+		j.out.Write(j.row)
 	}
+}
+
+// appendJSON formats v as an element of a row.
+func appendJSON(b []byte, v value) []byte {
+	switch {
+	case v.typ == typeNull:
+		return append(b, "null"...)
+	case v.typ == typeInteger:
+		return v.append(b)
+	case v.typ == typeText:
+		return jsonwalk.AppendString(b, v.data)
+	case v.typ == typeBlob:
+		b = append(b, "{\n          \"base64\": \""...)
+		return append(base64.StdEncoding.AppendEncode(b, v.data), "\"\n        }"...)
+	case math.IsInf(v.real, 0): // JSON has no infinity, but parsers read 9e999 as infinity.
+		return append(b, strings.Replace(v.String(), "Inf", "9e999", 1)...)
+	}
+	return jsonwalk.AppendFloat(b, v.real)
 }
 
 func (j *jsonEncoder) end(changed, rowID int64, complete bool) {
@@ -237,10 +279,4 @@ func (j *jsonEncoder) close() {
 	} else {
 		j.out.WriteString("\n]\n")
 	}
-}
-
-// indented returns v as indented JSON. v holds column names or a row, so encoding cannot fail.
-func indented(v any, prefix string) []byte {
-	text, _ := json.MarshalIndent(v, prefix, "  ")
-	return text
 }

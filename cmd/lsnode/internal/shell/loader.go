@@ -29,8 +29,8 @@ func (l *loader) scan() (statement, error) {
 			l.ready, l.postponed = l.postponed, nil
 		case err != nil:
 			return st, err
-		default:
-			l.add(st)
+		case l.passes(st):
+			return st, nil
 		}
 	}
 	st := l.ready[0]
@@ -38,7 +38,8 @@ func (l *loader) scan() (statement, error) {
 	return st, nil
 }
 
-func (l *loader) add(st statement) {
+// passes reports whether st needs no adapting. Otherwise, it queues whatever replaces st.
+func (l *loader) passes(st statement) bool {
 	pragma, argument := sqltext.ParsePragma(st.text)
 	_, virtual := dump.SchemaInsert(st.text)
 	switch {
@@ -55,6 +56,7 @@ func (l *loader) add(st statement) {
 		drop.text = "DROP TABLE lsnode_create_sequence;"
 		l.ready = []statement{create, drop}
 	default:
-		l.ready = []statement{st}
+		return true
 	}
+	return false
 }

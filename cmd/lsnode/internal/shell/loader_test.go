@@ -139,7 +139,7 @@ func TestLoadSkipsPlannerSamples(t *testing.T) {
 func TestErrorNamesTableWithReservedName(t *testing.T) {
 	n := startNode(t, `CREATE TABLE search_content(body); CREATE VIRTUAL TABLE search USING fts4(body, content=search_content);
 		CREATE TRIGGER indexer AFTER INSERT ON search_content BEGIN SELECT 1; END`)
-	_, err := n.run(Config{}, "SELECT * FROM search")
+	_, err := n.run(Config{}, "INSERT INTO search_content VALUES(1)")
 	wantError(t, err, "the table search_content")
 }
 

@@ -3,7 +3,6 @@ package shell
 import (
 	"bufio"
 	"fmt"
-	"strconv"
 
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
@@ -26,11 +25,10 @@ const (
 )
 
 // encoder writes results in one format. It ignores write errors, because its [bufio.Writer] retains them.
-// The values in a row are nil, int64, float64, string or []byte.
 type encoder interface {
 	// begin starts the result of a statement, which may have no columns.
 	begin(columns []string)
-	page(rows [][]any)
+	page(rows [][]value)
 	// end finishes a result. complete is false if the statement failed after some rows were written.
 	end(changed, rowID int64, complete bool)
 	// close finishes the output.
@@ -46,8 +44,9 @@ type printer struct {
 
 	columns []string
 	started bool // the encoder has begun the current result
-	rows    [][]any
-	size    int // approximate size of the buffered rows, in bytes
+	rows    [][]value
+	store   rowStore // the memory of rows
+	size    int      // approximate size of the buffered rows, in bytes
 }
 
 func newPrinter(f Format, out *bufio.Writer) *printer {
@@ -70,25 +69,14 @@ func (p *printer) begin(cols []hrana.Col) {
 	}
 }
 
-func (p *printer) row(values []hrana.Value) error {
-	if len(values) != len(p.columns) {
-		return fmt.Errorf("read row: got %d values for %d columns", len(values), len(p.columns))
+func (p *printer) row(row []value) error {
+	if len(row) != len(p.columns) {
+		return fmt.Errorf("read row: got %d values for %d columns", len(row), len(p.columns))
 	}
-	row := make([]any, len(values))
-	for i, v := range values {
-		var err error
-		if row[i], err = v.Native(); err != nil {
-			return fmt.Errorf("read column %q: %w", p.columns[i], err)
-		}
-		p.size += 32
-		switch v := row[i].(type) {
-		case string:
-			p.size += len(v)
-		case []byte:
-			p.size += len(v)
-		}
+	for i := range row {
+		p.size += 32 + len(row[i].data)
 	}
-	if p.rows = append(p.rows, row); len(p.rows) < maxPageRows && p.size < maxPageBytes {
+	if p.rows = append(p.rows, p.store.copy(row)); len(p.rows) < maxPageRows && p.size < maxPageBytes {
 		return nil
 	}
 	p.writePage()
@@ -101,18 +89,18 @@ func (p *printer) writePage() {
 		p.started = true
 	}
 	p.encoder.page(p.rows)
+	p.store.reset()
 	clear(p.rows)
 	p.rows, p.size = p.rows[:0], 0
 }
 
 // end finishes the result of a statement that succeeded.
-func (p *printer) end(changed int64, lastRowID *string) {
-	var rowID int64
-	if lastRowID != nil && changed > 0 {
-		rowID, _ = strconv.ParseInt(*lastRowID, 10, 64)
+func (p *printer) end(e effect) {
+	if e.changed == 0 {
+		e.rowID = 0 // It stems from an earlier statement.
 	}
 	p.writePage()
-	p.encoder.end(changed, rowID, true)
+	p.encoder.end(e.changed, e.rowID, true)
 	p.started = false
 }
 

@@ -1,9 +1,7 @@
 package shell
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 )
@@ -27,11 +26,9 @@ const (
 
 // post sends a request and passes the response body to the read callback. It fails if the node is silent for
 // too long. Time that the callback spends on other work, such as writing to a pager, does not count.
-func (s *Session) post(ctx context.Context, form hrana.Form, request any, read func(*json.Decoder) error) error {
-	var body bytes.Buffer
-	enc := json.NewEncoder(&body)
-	enc.SetEscapeHTML(false) // Escapes would inflate the request toward its size limit.
-	if err := enc.Encode(request); err != nil {
+func (s *Session) post(ctx context.Context, form hrana.Form, request any, read func(*jsonwalk.Reader) error) error {
+	body, err := hrana.Marshal(request)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -44,14 +41,15 @@ func (s *Session) post(ctx context.Context, form hrana.Form, request any, read f
 	s.token = s.fileToken()
 	responded := s.warnIfFrozen(ctx, limit)
 	response, bookmark, err := s.cfg.Client.OpenSQL(ctx, api.SQLCall{Database: s.cfg.Database, Cursor: form == hrana.FormCursor,
-		Body: body.Bytes(), Commit: s.cfg.Commit, Time: s.cfg.Time, Bookmark: s.bookmark})
+		Body: body, Commit: s.cfg.Commit, Time: s.cfg.Time, Bookmark: s.bookmark})
 	responded()
 	if err == nil {
 		defer response.Close()
 		if bookmark != "" {
 			s.bookmark = bookmark
 		}
-		err = read(json.NewDecoder(&timedReader{in: response, timer: silence, limit: limit}))
+		s.in.Reset(&timedReader{in: response, timer: silence, limit: limit})
+		err = read(jsonwalk.New(s.in))
 	}
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -114,96 +112,99 @@ func (s *Session) badResponse(err error) error {
 	return fmt.Errorf("read response of node at %s: %w", s.cfg.Client.Address, err)
 }
 
-// pipeline sends q to the node and waits for the whole response. If q is a batch of statements, pipeline
+// pipeline sends q to the node and waits for the whole response. If q is a batch or a script, pipeline
 // returns their results.
-func (s *Session) pipeline(ctx context.Context, q hrana.Request) (result hrana.BatchResult, err error) {
-	err = s.post(ctx, hrana.FormPipeline, hrana.Pipeline{Baton: s.baton, Requests: []hrana.Request{q}}, func(d *json.Decoder) error {
-		var response struct {
-			Baton   string
-			Results []struct {
-				Response struct{ Result hrana.BatchResult }
-				Error    *hrana.Error
-			}
+func (s *Session) pipeline(ctx context.Context, q hrana.Request) (batchResult, error) {
+	var a answer
+	err := s.post(ctx, hrana.FormPipeline, hrana.Pipeline{Baton: s.baton, Requests: []hrana.Request{q}}, func(r *jsonwalk.Reader) error {
+		if a.read(r); r.Err() != nil {
+			return s.badResponse(r.Err())
 		}
-		if err := d.Decode(&response); err != nil {
-			return s.badResponse(err)
+		if a.results != 1 {
+			return s.badResponse(fmt.Errorf("got %d results for one request", a.results))
 		}
-		if len(response.Results) != 1 {
-			return s.badResponse(fmt.Errorf("got %d results for one request", len(response.Results)))
+		if s.baton = a.baton; a.failure != nil {
+			return a.failure
 		}
-		s.baton, result = response.Baton, response.Results[0].Response.Result
-		if err := response.Results[0].Error; err != nil {
-			return err
+		statements := len(a.batch.errors) // The results of a script end at its first failure.
+		if q.Batch != nil {
+			statements = len(q.Batch.Steps)
 		}
-		if q.Batch != nil && (len(result.Results) != len(q.Batch.Steps) || len(result.Errors) != len(q.Batch.Steps)) {
-			return s.badResponse(fmt.Errorf("got %d results for %d statements", len(result.Results), len(q.Batch.Steps)))
+		if len(a.batch.results) != statements || len(a.batch.errors) != statements {
+			return s.badResponse(fmt.Errorf("got %d results for %d statements", len(a.batch.results), statements))
 		}
 		return nil
 	})
-	return result, err
+	return a.batch, err
 }
 
 // query runs one statement with a small result, for the shell's own use.
-func (s *Session) query(ctx context.Context, sql string) (*hrana.StmtResult, error) {
+func (s *Session) query(ctx context.Context, sql string) (*stmtResult, error) {
 	result, err := s.pipeline(ctx, hrana.Request{Type: "batch", Batch: &hrana.Batch{Steps: []hrana.Step{{Stmt: hrana.Stmt{SQL: &sql}}}}})
 	switch {
 	case err != nil:
 		return nil, err
-	case result.Errors[0] != nil:
-		return nil, result.Errors[0]
-	case result.Results[0] == nil:
+	case result.errors[0] != nil:
+		return nil, result.errors[0]
+	case !result.results[0].done:
 		return nil, s.badResponse(errors.New("the statement has no result"))
 	}
-	return result.Results[0], nil
+	return &result.results[0], nil
 }
 
-// buffered runs a batch and waits for the whole response. It then passes the results to the handle callback one
-// entry at a time, in the form that [Session.streamed] uses.
-func (s *Session) buffered(ctx context.Context, batch *hrana.Batch, handle func(hrana.Entry) error) error {
-	result, err := s.pipeline(ctx, hrana.Request{Type: "batch", Batch: batch})
-	emit := func(e hrana.Entry) {
-		if err == nil {
-			err = handle(e)
+// buffered runs a batch or a script and waits for the whole response. It then passes the results to the handle
+// callback one entry at a time, in the form that [Session.streamed] uses.
+func (s *Session) buffered(ctx context.Context, q hrana.Request, handle func(*entry) error) error {
+	result, err := s.pipeline(ctx, q)
+	var current entry
+	emit := func(e entry) {
+		if current = e; err == nil {
+			err = handle(&current)
 		}
 	}
-	for i := 0; err == nil && i < len(result.Results); i++ {
-		if failure := result.Errors[i]; failure != nil {
-			emit(hrana.StepError(i, failure))
-		} else if r := result.Results[i]; r != nil {
-			emit(hrana.StepBegin(i, r.Cols))
-			for _, row := range r.Rows {
-				emit(hrana.Entry{Type: "row", Row: row})
+	for i := 0; err == nil && i < len(result.results); i++ {
+		if failure := result.errors[i]; failure != nil {
+			emit(entry{typ: entryStepError, step: i, failure: failure})
+		} else if r := &result.results[i]; r.done {
+			emit(entry{typ: entryBegin, step: i, cols: r.cols})
+			for _, row := range r.rows {
+				emit(entry{typ: entryRow, row: row})
 			}
-			emit(hrana.StepEnd(r))
+			emit(entry{typ: entryEnd, effect: r.effect})
 		}
 	}
 	return err
 }
 
 // streamed runs a batch through the node's streaming (cursor) endpoint. It passes each entry of the response,
-// such as a row, to the handle callback as it arrives.
-func (s *Session) streamed(ctx context.Context, batch *hrana.Batch, handle func(hrana.Entry) error) error {
+// such as a row, to the handle callback as it arrives. The entry is valid only during that call.
+func (s *Session) streamed(ctx context.Context, q hrana.Request, handle func(*entry) error) error {
 	request := struct {
 		Baton string       `json:"baton,omitempty"`
 		Batch *hrana.Batch `json:"batch"`
-	}{s.baton, batch}
-	return s.post(ctx, hrana.FormCursor, request, func(d *json.Decoder) error {
+	}{s.baton, q.Batch}
+	return s.post(ctx, hrana.FormCursor, request, func(r *jsonwalk.Reader) error {
 		var head struct{ Baton string }
-		if err := d.Decode(&head); err != nil {
-			return s.badResponse(err)
+		if r.Decode(&head); r.Err() != nil {
+			return s.badResponse(r.Err())
 		}
 		s.baton = head.Baton
+		var (
+			rows rowStore
+			e    entry
+		)
 		for {
-			var e hrana.Entry
-			switch err := d.Decode(&e); {
+			rows.reset()
+			e = readEntry(r, &rows)
+			switch err := r.Err(); {
 			case errors.Is(err, io.EOF):
 				return nil
 			case err != nil:
 				return s.badResponse(err)
-			case e.Type == "error" && e.Error != nil:
-				return e.Error
+			case e.typ == entryError && e.failure != nil:
+				return e.failure
 			}
-			if err := handle(e); err != nil {
+			if err := handle(&e); err != nil {
 				return err
 			}
 		}

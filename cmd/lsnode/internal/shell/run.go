@@ -129,33 +129,31 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		transport = r.streamed
 	}
 	var current step
-	return transport(ctx, request, func(e hrana.Entry) error {
-		if e.Step != nil {
-			if *e.Step < 0 || *e.Step >= len(steps) {
-				return r.badResponse(fmt.Errorf("unknown step %d", *e.Step))
+	return transport(ctx, request, func(e *entry) error {
+		if e.typ == entryBegin || e.typ == entryStepError {
+			if e.step < 0 || e.step >= len(steps) {
+				return r.badResponse(fmt.Errorf("unknown step %d", e.step))
 			}
-			current = steps[*e.Step]
+			current = steps[e.step]
 		}
 		o := &outcomes[current.statement]
 		switch {
-		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
-			return e.Error
+		case e.typ == entryStepError && e.failure != nil && e.failure.Code == hrana.OutcomeUnknown:
+			return e.failure
 		// A probe is an extra query that the shell adds to a batch, with the condition that it runs only
 		// outside a transaction. Any result from the probe, even an error, therefore shows that no transaction
 		// is open.
 		case current.probe:
 			o.autocommit = true
-		case e.Type == "step_begin":
-			r.printer.begin(e.Cols)
-		case e.Type == "row":
-			return r.printer.row(e.Row)
-		case e.Type == "step_error":
-			o.failure = e.Error
-		case e.Type == "step_end":
-			if o.done = true; e.Affected != nil {
-				o.changed = *e.Affected
-			}
-			r.printer.end(o.changed, e.RowID)
+		case e.typ == entryBegin:
+			r.printer.begin(e.cols)
+		case e.typ == entryRow:
+			return r.printer.row(e.row)
+		case e.typ == entryStepError:
+			o.failure = e.failure
+		case e.typ == entryEnd:
+			o.done, o.changed = true, e.changed
+			r.printer.end(e.effect)
 		}
 		return nil
 	})

@@ -87,7 +87,7 @@ func TestFormatReal(t *testing.T) {
 	for _, want := range []string{"0.0", "1234567.89", "20000000.0", "999999999999999.0", "1.0e+15", "0.0001", "1.0e-05",
 		"-1.5e+300", "0.30000000000000004", "5.0e-324", "Inf", "-Inf"} {
 		f, _ := strconv.ParseFloat(want, 64)
-		if got := formatReal(f); got != want || math.IsNaN(f) {
+		if got := string(appendReal(nil, f)); got != want || math.IsNaN(f) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

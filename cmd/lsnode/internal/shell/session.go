@@ -33,6 +33,7 @@ type Config struct {
 // Session is one SQL connection to a database. It is not safe for concurrent use.
 type Session struct {
 	cfg Config
+	in  *bufio.Reader // reads the current response
 	out *bufio.Writer
 
 	baton string // opaque handle from the node that lets the next request continue the same SQL connection
@@ -54,7 +55,7 @@ func New(cfg Config) *Session {
 	if cfg.Advise == nil {
 		cfg.Advise = func(err error) error { return err }
 	}
-	return &Session{cfg: cfg, out: bufio.NewWriterSize(cfg.Out, 64<<10)}
+	return &Session{cfg: cfg, in: bufio.NewReaderSize(nil, 64<<10), out: bufio.NewWriterSize(cfg.Out, 64<<10)}
 }
 
 // RunScript runs the statements in script until one fails. It then closes the session, which rolls back any

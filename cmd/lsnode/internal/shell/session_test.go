@@ -1,6 +1,7 @@
 package shell
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"encoding/binary"
@@ -62,8 +63,12 @@ func startNode(t *testing.T, schema string) *testNode {
 	return n
 }
 
-// serve runs the SQL in an HTTP request and writes the response. For the /cursor endpoint, it converts the
-// results to that endpoint's format, a sequence of JSON lines.
+// cursorBuffer collects a streamed response.
+type cursorBuffer struct{ bytes.Buffer }
+
+func (c *cursorBuffer) Stream() io.Writer { return c }
+
+// serve runs the SQL in an HTTP request and writes the response.
 func (n *testNode) serve(w http.ResponseWriter, r *http.Request, body string) {
 	form := hrana.FormPipeline
 	if strings.HasSuffix(r.URL.Path, "/cursor") {
@@ -75,31 +80,18 @@ func (n *testNode) serve(w http.ResponseWriter, r *http.Request, body string) {
 		return
 	}
 	task := worker.Task{Node: "n1", Path: n.path, Primary: true, Write: true, Limits: worker.Limits{Time: time.Minute, Idle: time.Minute}}
-	answer, _, err := n.engine.Run(r.Context(), task, p)
+	task.Form = form
+	var streamed cursorBuffer
+	out, err := n.engine.Execute(r.Context(), task, p, &streamed)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	var entries []byte
-	if response := answer.Results[0].Response; form == hrana.FormCursor && response != nil {
-		add := func(e hrana.Entry) {
-			line, _ := json.Marshal(e)
-			entries = append(append(entries, line...), '\n')
-		}
-		results := response.Result.(*hrana.BatchResult)
-		for i, result := range results.Results {
-			if results.Errors[i] != nil {
-				add(hrana.StepError(i, results.Errors[i]))
-			} else if result != nil {
-				add(hrana.StepBegin(i, result.Cols))
-				for _, row := range result.Rows {
-					add(hrana.Entry{Type: "row", Row: row})
-				}
-				add(hrana.StepEnd(result))
-			}
-		}
+	defer out.Release()
+	response := streamed.Bytes()
+	if !out.Streamed {
+		response, err = form.Write(out.Answer, out.Entries)
 	}
-	response, err := form.Write(answer, entries)
 	if err != nil {
 		n.t.Error(err)
 	}
@@ -228,6 +220,80 @@ func TestFailedRequests(t *testing.T) {
 			wantError(t, err, tt.want)
 			n.check("SELECT count(*) FROM t", tt.rows)
 		})
+	}
+}
+
+// Statements that only change rows travel as one script, and fail at the same statement as in a batch.
+func TestChangesAreSentAsAScript(t *testing.T) {
+	for name, tt := range map[string]struct {
+		last, want string
+		script     bool
+	}{
+		"constraint":    {"INSERT INTO t VALUES(1);", "UNIQUE", true},
+		"syntax":        {"INSERT INTO t VALUES(;", "syntax error", true},
+		"parameter":     {"INSERT INTO t VALUES(?);", "has no argument", true},
+		"zero byte":     {"INSERT INTO t VALUES('\x00');", "zero byte", false},
+		"schema change": {"DROP TABLE nosuch;", "no such table", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := startNode(t, "CREATE TABLE t(v UNIQUE)")
+			var script atomic.Bool
+			n.intercept = func(_ http.ResponseWriter, _ *http.Request, body string) bool {
+				script.CompareAndSwap(false, strings.Contains(body, `"type":"sequence"`))
+				return false
+			}
+			out, err := n.run(Config{Format: CSV}, inserts(1, 1)+"UPDATE t SET v = v RETURNING v; -- ;\n"+tt.last+inserts(2, 2))
+			wantError(t, err, "line 3: ", tt.want, "through statement 2 (line 2) was committed")
+			n.check("SELECT count(*) FROM t", "1")
+			if out != "v\n1\n" || script.Load() != tt.script {
+				t.Errorf("printed %q; sent a script: %t, want %t", out, script.Load(), tt.script)
+			}
+		})
+	}
+}
+
+// A value that the shell cannot read is an error, and is not printed as something else.
+func TestMalformedValuesFail(t *testing.T) {
+	n := startNode(t, "")
+	for _, value := range []string{
+		`null`, `{}`, `{"type":"text"}`, `{"type":"text","value":1}`, `{"type":"integer","value":"9223372036854775808"}`,
+		`{"type":"float","value":"1"}`, `{"type":"blob","base64":"*"}`, `{"type":"vector","value":""}`,
+	} {
+		n.intercept = func(w http.ResponseWriter, _ *http.Request, _ string) bool {
+			io.WriteString(w, `{}{"type":"step_begin","step":0,"cols":[{"name":"a"}]}{"type":"row","row":[`+value+`]}{"type":"step_end"}`)
+			return true
+		}
+		if out, err := n.run(Config{}, "SELECT 1"); err == nil || !strings.Contains(err.Error(), "read response") || out != "" {
+			t.Errorf("%s: got %q, %v", value, out, err)
+		}
+	}
+}
+
+// The rows of later pages reuse the memory of earlier ones.
+func TestPagesKeepTheirValues(t *testing.T) {
+	n := startNode(t, "")
+	const rows = 2*maxPageRows + 1
+	query := fmt.Sprintf(`WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d)
+		SELECT 'é' || i AS a, CAST(-i AS BLOB) AS b FROM n;`, rows)
+	want := []byte("a,b\n")
+	for i := 1; i <= rows; i++ {
+		want = fmt.Appendf(want, "é%d,%d\n", i, -i)
+	}
+	for transport, script := range map[string]string{"streamed": query, "buffered": "BEGIN; CREATE TABLE t(v);" + query + "ROLLBACK"} {
+		if got, err := n.run(Config{Format: CSV}, script); err != nil || got != string(want) {
+			t.Errorf("%s: got %.100q, %v", transport, got, err)
+		}
+	}
+}
+
+func TestTableTruncatesByCharacters(t *testing.T) {
+	for _, c := range []string{"x", "😀"} {
+		full := strings.Repeat(c, maxCell)
+		for text, want := range map[string]string{full: full, full + c: full + "…", strings.Repeat(full, 5): full + "…"} {
+			if got := appendCell(nil, textValue(text)); string(got) != want {
+				t.Errorf("%d bytes: got %s, want %s", len(text), got, want)
+			}
+		}
 	}
 }
 
