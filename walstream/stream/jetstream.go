@@ -33,65 +33,94 @@ const codeMaxMsgSize jetstream.ErrorCode = 10054
 
 // JetStream publishes messages to JetStream streams on an external NATS server. It is safe for concurrent use.
 type JetStream struct {
-	ctx   context.Context // the connection is closed when this context is done
-	url   string
-	login Login
+	ctx     context.Context // the connection is closed when this context is done
+	url     string
+	login   Login
+	timeout time.Duration // for a write or an acknowledgment
 
 	pool ServerPool
 
-	mu sync.Mutex
-	js jetstream.JetStream // nil until first use; guarded by mu
+	mu   sync.Mutex
+	conn *jetStreamConn // nil until first use; guarded by mu
 }
 
-// NewJetStream returns a Keeper that connects on first use. Its connections are closed when ctx is done.
+// jetStreamConn is one connection, with what it has learned about the streams. It never reconnects, so the client
+// cannot buffer a message and send it later.
+type jetStreamConn struct {
+	js        jetstream.JetStream
+	closed    <-chan struct{}
+	router    *replyRouter
+	directory *streamDirectory
+	windows   chan struct{} // semaphore with one token per window in flight
+	sending   sync.Mutex    // held while a window is written
+}
+
+// NewJetStream returns a JetStream that connects on first use. Its connections are closed when ctx is done.
 func NewJetStream(ctx context.Context, url string, login Login) *JetStream {
-	return &JetStream{ctx: ctx, url: url, login: login}
+	return &JetStream{ctx: ctx, url: url, login: login, timeout: jetStreamTimeout}
+}
+
+// current returns the newest connection, which may be closed, or nil if there has been none.
+func (k *JetStream) current() *jetStreamConn {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.conn
 }
 
 // connect returns the current connection, or dials a new one if it is not connected.
-func (k *JetStream) connect() (jetstream.JetStream, error) {
+func (k *JetStream) connect() (*jetStreamConn, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.js != nil && k.js.Conn().IsConnected() {
-		return k.js, nil
+	if k.conn != nil && k.conn.js.Conn().IsConnected() {
+		return k.conn, nil
 	}
-	if k.js != nil {
-		k.js.Conn().Close()
+	if k.conn != nil {
+		k.conn.js.Conn().Close()
 	}
-	conn, err := k.pool.dial(k.ctx, k.login, k.url, jetStreamTimeout, nats.Name("lsnode changes"), nats.NoReconnect(),
+	closed := make(chan struct{})
+	markClosed := sync.OnceFunc(func() { close(closed) })
+	nc, err := k.pool.dial(k.ctx, k.login, k.url, jetStreamTimeout, nats.Name("lsnode changes"), nats.NoReconnect(),
+		nats.FlusherTimeout(k.timeout), // A blocked write keeps the client from noticing that its pings are unanswered.
+		nats.ClosedHandler(func(*nats.Conn) { markClosed() }),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // the default prints to standard error
+	var js jetstream.JetStream
 	if err == nil {
-		k.js, err = jetstream.New(conn)
+		js, err = jetstream.New(nc)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to NATS: %w", err)
 	}
-	return k.js, nil
+	router := newReplyRouter(nc)
+	k.conn = &jetStreamConn{js: js, closed: closed, router: router, directory: newStreamDirectory(router),
+		windows: make(chan struct{}, maxWindows)}
+	return k.conn, nil
 }
 
 // Most returns the maximum number of data bytes in one message: the NATS server's payload limit, less a reserve
 // for headers. It connects to the server if necessary.
 func (k *JetStream) Most() (int, error) {
-	js, err := k.connect()
+	c, err := k.connect()
 	if err != nil {
 		return 0, err
 	}
-	return int(js.Conn().MaxPayload()) - headerReserve, nil
+	return c.most(), nil
 }
+
+func (c *jetStreamConn) most() int { return int(c.js.Conn().MaxPayload()) - headerReserve }
 
 // Keep publishes a message and returns nil once a JetStream stream has acknowledged it. The stream discards the
 // message as a duplicate if it has recently seen the same id.
 func (k *JetStream) Keep(ctx context.Context, subject, id string, header map[string][]string, data []byte) error {
-	js, err := k.connect()
+	c, err := k.connect()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, jetStreamTimeout)
+	ctx, cancel := context.WithTimeout(ctx, k.timeout)
 	defer cancel()
-	before := js.Conn().LastError()
-	_, err = js.PublishMsg(ctx, &nats.Msg{Subject: subject, Header: header, Data: data}, jetstream.WithMsgID(id))
+	before := c.js.Conn().LastError()
+	ack, err := c.js.PublishMsg(ctx, &nats.Msg{Subject: subject, Header: header, Data: data}, jetstream.WithMsgID(id))
 	if err != nil {
-		err = cmp.Or(denial(js.Conn(), subject, before), err)
+		err = cmp.Or(denial(c.js.Conn(), subject, before), err)
 	}
 	if errors.Is(err, jetstream.ErrNoStreamResponse) {
 		err = ErrNotKept
@@ -102,6 +131,7 @@ func (k *JetStream) Keep(ctx context.Context, subject, id string, header map[str
 	if err != nil {
 		return fmt.Errorf("publish on %s: %w", subject, err)
 	}
+	c.directory.learn(subject, ack)
 	return nil
 }
 
