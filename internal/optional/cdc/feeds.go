@@ -177,7 +177,9 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 			db, api.ErrRefused, db)
 	}
 	filter := changelog.Filter{Tables: k.SplitLists(tables), WarnUnknown: true, FailStalled: true}
-	err := k.followClient(ctx, since, filter, func(e changelog.Event) error { return send(api.Change(e)) })
+	err := k.followClient(ctx, since, filter, func(e changelog.Event) error {
+		return send(api.Change{ID: e.ID, Type: e.Type, Data: e.Data})
+	})
 	switch {
 	case errors.Is(err, changelog.ErrNoLog), errors.Is(err, changelog.ErrStalled):
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)

@@ -22,6 +22,10 @@ type Filter struct {
 	// is altered in place. An error ends the stream before that event.
 	// It also gets both tables' folded columns; the source's are empty for a rename or an older version's event.
 	CheckCopy func(c Copy, columns, source []string) error
+	// MayOmit, if set, reports whether the reader discards a column anyway; see [Event.Narrowed].
+	MayOmit func(table, column string) bool
+	// Idle, if set, is called before the reader waits for more events. An error ends the stream.
+	Idle func() error
 }
 
 // Wants reports whether the filter selects table.

@@ -20,6 +20,9 @@ type Event struct {
 	ID   string // pass to Follow, on any node, to resume after this event
 	Type string // empty for a heartbeat, which carries only the current ID
 	Data []byte // JSON; valid until the next event
+	// Narrowed marks a row of a snapshot that lacks all columns that [Filter.MayOmit] names, except in its key. The
+	// reader has already received a whole row with the same table, columns and key columns, so it need not decode this one.
+	Narrowed bool
 }
 
 // Start is the starting point for [Feed.Follow] that requests a snapshot of all rows before the changes.
@@ -125,7 +128,8 @@ type reader struct {
 	// sent counts the current transaction's events that were sent to the client, or skipped because the client
 	// resumed after them. The client gets an end-of-transaction event only if this count is above zero.
 	sent  int
-	event int // number of the last event read in the current transaction
+	event int           // number of the last event read in the current transaction
+	chunk snapshotChunk // the latest chunk of a snapshot in progress
 }
 
 // waitTimeout is how long a reader waits for the change log to open, or to advance toward a requested
@@ -268,6 +272,9 @@ func (r *reader) run(ctx context.Context) error {
 			}
 			continue
 		}
+		if err := r.idle(); err != nil {
+			return err
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -278,6 +285,14 @@ func (r *reader) run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// idle calls Filter.Idle, if it is set.
+func (r *reader) idle() error {
+	if r.filter.Idle == nil {
+		return nil
+	}
+	return r.filter.Idle()
 }
 
 // drain reads the change log up to the given cursor and sends the resulting events.

@@ -1,6 +1,7 @@
 package changelog
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -54,41 +55,49 @@ type id struct {
 }
 
 func (i id) String() string {
-	s := i.at.Bookmark()
-	if i.event > 0 || i.mergedEvent > 0 || i.scan != nil {
-		s += "-" + strconv.Itoa(i.event)
-	}
-	if i.mergedEvent > 0 {
-		s += "." + strconv.Itoa(i.mergedEvent)
-	}
 	if i.scan != nil {
-		s += "-" + i.scan.String()
+		return string(i.scan.append(i.appendBeforeScan(nil)))
 	}
-	return s
+	if i.event == 0 && i.mergedEvent == 0 {
+		return i.at.Bookmark()
+	}
+	return string(i.appendEvent(make([]byte, 0, 80)))
 }
+
+// appendEvent appends the bookmark and the event's number.
+func (i id) appendEvent(b []byte) []byte {
+	b = strconv.AppendInt(append(append(b, i.at.Bookmark()...), '-'), int64(i.event), 10)
+	if i.mergedEvent > 0 {
+		b = strconv.AppendInt(append(b, '.'), int64(i.mergedEvent), 10)
+	}
+	return b
+}
+
+// appendBeforeScan appends the part of an ID that precedes the progress of a snapshot.
+func (i id) appendBeforeScan(b []byte) []byte { return append(i.appendEvent(b), '-') }
 
 // resendMark separates scanPos.queue from scanPos.resend in an event ID.
 const resendMark = "\x00"
 
-// String encodes the progress of a snapshot as it appears in an event ID.
-func (p *scanPos) String() string {
-	s := hex.EncodeToString([]byte(p.table)) + "-"
+// append appends the progress of a snapshot as it appears in an event ID.
+func (p *scanPos) append(b []byte) []byte {
+	b = append(hex.AppendEncode(b, []byte(p.table)), '-')
 	if p.key != "" {
-		s += "k" + hex.EncodeToString([]byte(p.key))
+		b = hex.AppendEncode(append(b, 'k'), []byte(p.key))
 	} else if p.begun {
-		s += fmt.Sprintf("%016x", uint64(p.rowid)^1<<63)
+		b = hex.AppendEncode(b, binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(p.rowid)^1<<63))
 	}
 	if p.backfill {
-		s += "-b"
+		b = append(b, "-b"...)
 		names := p.queue
 		if len(p.resend) > 0 {
 			names = slices.Concat(p.queue, []string{resendMark}, p.resend)
 		}
 		for _, name := range names {
-			s += "_" + hex.EncodeToString([]byte(name))
+			b = hex.AppendEncode(append(b, '_'), []byte(name))
 		}
 	}
-	return s
+	return b
 }
 
 // parseID is the inverse of String.
@@ -116,7 +125,7 @@ func parseID(s string) (i id, err error) {
 	return i, nil
 }
 
-// parseScan parses the dash-separated fields of [scanPos.String]. It returns nil if they are invalid.
+// parseScan parses the dash-separated fields of [scanPos.append]. It returns nil if they are invalid.
 func parseScan(fields []string) *scanPos {
 	valid := len(fields) == 2 || len(fields) == 3
 	if !valid {

@@ -24,17 +24,20 @@ const (
 type snapshotChunk struct {
 	end    cursor   // where the change log ended when this chunk was read
 	scan   *scanPos // snapshot progress after the chunk
-	bytes  int      // total size of the data in this chunk's events
+	data   []byte   // the data of all events
 	done   bool     // this is the last chunk
 	events []snapshotEvent
+	// omitted is the size of the values that narrowed rows lack. They count toward readBytes, because they were read.
+	omitted int
 }
 
 // snapshotEvent is one row or table definition in a snapshot, which sends a database's existing rows to a
 // client. The scan field records the snapshot's progress after this event.
 type snapshotEvent struct {
-	kind string
-	data []byte
-	scan *scanPos
+	kind     string
+	end      int // the offset in [snapshotChunk.data] at which this event's data ends, and the next one's starts
+	scan     *scanPos
+	narrowed bool // see [Event.Narrowed]
 }
 
 // sendChunk sends the next batch of rows while a database's content is copied to a client. To keep events in
@@ -43,10 +46,14 @@ type snapshotEvent struct {
 // A client can get a change event for a row that it has not received yet. That is harmless if the client
 // upserts, because the row arrives later with the change applied.
 func (r *reader) sendChunk(ctx context.Context) error {
-	next, err := r.feed.readChunk(r.id.scan, r.filter)
+	next := &r.chunk
+	err := r.feed.readChunk(next, r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {
 		// The file from which rows are read is being reopened or rebuilt. Wait a moment, and return nil so that
 		// the caller retries.
+		if err := r.idle(); err != nil {
+			return err
+		}
 		select {
 		case <-r.feed.store.grown():
 			return nil
@@ -69,17 +76,29 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		// position.
 		return nil
 	}
-	for _, e := range next.events {
-		r.id.scan = e.scan
-		if err := r.send(Event{ID: r.id.String(), Type: e.kind, Data: e.data}); err != nil {
-			return err
-		}
+	if err := r.sendRows(next); err != nil {
+		return err
 	}
 	if r.id.scan = next.scan; !next.done {
 		return nil
 	}
-	r.id.scan = nil
+	r.id.scan, r.chunk = nil, snapshotChunk{}
 	return r.send(Completed(r.id.String()))
+}
+
+// sendRows sends the events of a chunk.
+func (r *reader) sendRows(chunk *snapshotChunk) error {
+	text := r.id.appendBeforeScan(nil) // the same for all events
+	common, start := len(text), 0
+	for _, e := range chunk.events {
+		r.id.scan, text = e.scan, e.scan.append(text[:common])
+		event := Event{ID: string(text), Type: e.kind, Data: chunk.data[start:e.end:e.end], Narrowed: e.narrowed}
+		if err := r.send(event); err != nil {
+			return err
+		}
+		start = e.end
+	}
+	return nil
 }
 
 // Completed returns the event that ends a snapshot, with the given ID.
@@ -91,13 +110,14 @@ var errNoCopy = errors.New("the private copy is being created")
 
 // readChunk reads the next batch of rows while a database's content is copied to a client. It holds f.mu, which
 // keeps new transactions from being applied. The rows therefore reflect exactly the changes in the change log.
-func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
+// It overwrites out, to reuse its memory.
+func (f *Feed) readChunk(out *snapshotChunk, from *scanPos, filter Filter) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.copy == nil {
-		return nil, errNoCopy
+		return errNoCopy
 	}
-	out := &snapshotChunk{end: f.store.end(), scan: from}
+	*out = snapshotChunk{end: f.store.end(), scan: from, data: out.data[:0], events: out.events[:0]}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
 	// A scanPos compares folded names, whose order can differ from the tracker's if a name is not valid UTF-8.
@@ -105,35 +125,38 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	// The previous batch may have ended in the middle of a table. Finish that table before starting another,
 	// because a scanPos can track only one partly read table.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
-		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
-			return out, err
+		if err := f.readTable(out, source, tables[i], filter); err != nil || out.full() {
+			return err
 		}
 	}
 	for _, t := range tables {
 		if !from.pending(t.Name) {
 			continue
 		}
-		out.add(Schema, source.AppendSchema(nil, &rows.Event{Op: rows.TableCreated, Table: t}), out.scan.enter(Fold(t.Name)))
-		if err := f.readTable(out, source, t); err != nil || out.full() {
-			return out, err
+		out.add(snapshotEvent{kind: Schema, scan: out.scan.enter(Fold(t.Name))},
+			source.AppendSchema(out.data, &rows.Event{Op: rows.TableCreated, Table: t}))
+		if err := f.readTable(out, source, t, filter); err != nil || out.full() {
+			return err
 		}
 	}
 	out.done = true
-	return out, nil
+	return nil
 }
 
 // readTable adds rows of t to the given chunk until the table ends or the chunk is full. It continues from the
 // progress recorded in the chunk. The caller must hold f.mu.
-func (f *Feed) readTable(out *snapshotChunk, source *debezium.Source, t *rows.Table) (err error) {
+func (f *Feed) readTable(out *snapshotChunk, source *debezium.Source, t *rows.Table, filter Filter) (err error) {
 	if err := f.checkDistinct(t.Name); err != nil {
 		return err
 	}
-	from := *out.scan
+	from, narrow := *out.scan, newNarrower(t, filter)
 	add := func(rowid int64, key rows.Cursor, row []rows.Value) (bool, error) {
 		at := from
 		at.begun, at.rowid, at.key = true, rowid, key
-		data := source.AppendRow(nil, &rows.Event{Op: debezium.Read, Table: t, Rowid: rowid, After: row})
-		out.add(Change, append(data, debezium.End...), &at)
+		omit := narrow.next(row)
+		data := source.AppendRowWithout(out.data, &rows.Event{Op: debezium.Read, Table: t, Rowid: rowid, After: row}, omit)
+		out.add(snapshotEvent{kind: Change, scan: &at, narrowed: omit != nil}, append(data, debezium.End...))
+		out.omitted += omittedBytes(row, omit)
 		return !out.full(), nil
 	}
 	switch {
@@ -152,8 +175,12 @@ func (f *Feed) readTable(out *snapshotChunk, source *debezium.Source, t *rows.Ta
 	return nil
 }
 
-func (c *snapshotChunk) add(kind string, data []byte, after *scanPos) {
-	c.events, c.scan, c.bytes = append(c.events, snapshotEvent{kind, data, after}), after, c.bytes+len(data)
+// add adds an event. The data is c.data with the event's data appended.
+func (c *snapshotChunk) add(e snapshotEvent, data []byte) {
+	e.end = len(data)
+	c.events, c.scan, c.data = append(c.events, e), e.scan, data
 }
 
-func (c *snapshotChunk) full() bool { return len(c.events) >= readRows || c.bytes >= readBytes }
+func (c *snapshotChunk) full() bool {
+	return len(c.events) >= readRows || len(c.data)+c.omitted >= readBytes
+}

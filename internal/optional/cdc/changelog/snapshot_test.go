@@ -382,3 +382,17 @@ func TestUniqueConstraint(t *testing.T) {
 	}
 	twoPass.expect(w, 1)
 }
+
+// No changes are recorded while a chunk is read, so values that the reader does not get must end a chunk too.
+func TestOmittedValuesCountTowardAChunk(t *testing.T) {
+	w := newFixture(t)
+	w.Commit("CREATE TABLE s(photo);"+series(20)+fmt.Sprintf("INSERT INTO s SELECT zeroblob(%d) FROM c", readBytes/4), false)
+	f, _ := w.startFeed(t.TempDir())
+	w.awaitLogged(f)
+	var chunk snapshotChunk
+	filter := Filter{Tables: []string{"s"}, MayOmit: func(_, _ string) bool { return true }}
+	testenv.Succeeds(t, "a chunk", func() error { return f.readChunk(&chunk, &scanPos{}, filter) })
+	if rows := len(chunk.events) - 1; rows != 4 {
+		t.Errorf("the chunk has %d rows, want 4", rows)
+	}
+}

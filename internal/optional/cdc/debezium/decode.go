@@ -1,157 +1,55 @@
 package debezium
 
-import (
-	"bytes"
-	"encoding/json"
-	"slices"
-	"strings"
-)
+import "github.com/lsnode/lsnode/internal/sys/jsonwalk"
 
-// object is a JSON object that keeps the order of its members, and thereby the order of columns.
-type object []member
+// Column is a column's name and its value as JSON.
+type Column = jsonwalk.Member
 
-type member struct {
-	name  string
-	value json.RawMessage
+// Event is a decoded event. Its rows keep the order of their columns. The zero value is ready for [Event.Decode].
+type Event struct {
+	Op string // empty unless this is a row event
+	// Key, Before and After are nil if the event has null or nothing there. The values refer to the decoded data.
+	Key, Before, After []Column
+	Source             Origin
+
+	members []jsonwalk.Member // all members of the event, in order
 }
 
-// parseObject returns nil if data is not a JSON object.
-func parseObject(data []byte) object {
-	d := json.NewDecoder(bytes.NewReader(data))
-	if t, err := d.Token(); err != nil || t != json.Delim('{') {
-		return nil
-	}
-	o := object{}
-	for d.More() {
-		var m member
-		t, err := d.Token()
-		if err != nil || d.Decode(&m.value) != nil {
-			return nil
+// Decode replaces e with the event in data. It reuses e's memory, which makes a series of similar events cheap.
+func (e *Event) Decode(data []byte) error {
+	earlier := *e
+	*e = Event{members: earlier.members[:0]}
+	return jsonwalk.Walk(data, func(r *jsonwalk.Reader) {
+		for name := range r.Object() {
+			m := jsonwalk.Member{Name: earlier.nameAt(len(e.members), name)}
+			m.Value = r.Capture(func() { e.readMember(r, m.Name, &earlier) })
+			e.members = append(e.members, m)
 		}
-		m.name, _ = t.(string) // the decoder accepts only strings as names
-		o = append(o, m)
-	}
-	if _, err := d.Token(); err != nil { // Consume the closing brace.
-		return nil
-	}
-	return o
+	})
 }
 
-func (o object) get(name string) json.RawMessage {
-	if i := slices.IndexFunc(o, func(m member) bool { return m.name == name }); i >= 0 {
-		return o[i].value
+// nameAt converts a name to a string, without allocating if the event's member i has that name.
+func (e *Event) nameAt(i int, name []byte) string {
+	if i < len(e.members) && e.members[i].Name == string(name) {
+		return e.members[i].Name
 	}
-	return nil
+	return string(name)
 }
 
-func (o object) append(b []byte) []byte {
-	b = append(b, '{')
-	for i, m := range o {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(append(appendText(b, m.name), ':'), m.value...)
+func (e *Event) readMember(r *jsonwalk.Reader, name string, earlier *Event) {
+	switch name {
+	case "op":
+		e.Op = string(r.Text())
+	case "key":
+		e.Key = r.MembersLike(earlier.Key)
+	case "before":
+		e.Before = r.MembersLike(earlier.Before)
+	case "after":
+		e.After = r.MembersLike(earlier.After)
+	case "source":
+		e.Source, earlier.Source = earlier.Source, Origin{}
+		r.Fail(e.Source.decode(r.Raw()))
+	default:
+		r.Raw()
 	}
-	return append(b, '}')
-}
-
-// rowEvent is the decoded form of a row change event. [Shorten] and [WithoutColumns] use it to edit the event's
-// column values.
-type rowEvent struct {
-	envelope object
-	// The event's "source" JSON object, minus the members that describe column encodings. Those members are
-	// regenerated when the event is encoded again.
-	source        object
-	before, after []column // the row before and after the change; nil if the event has null there
-}
-
-// column is one column of a row, with its JSON-encoded value.
-type column struct {
-	columnForm
-	value json.RawMessage
-}
-
-// parseRow decodes a row event. It returns false if the input is not a JSON object with a "before" or
-// "after" row.
-func parseRow(event []byte) (e rowEvent, ok bool) {
-	e.envelope = parseObject(event)
-	source := parseObject(e.envelope.get("source"))
-	e.before = parseImage(e.envelope.get("before"), source, beforeSuffix)
-	e.after = parseImage(e.envelope.get("after"), source, "")
-	for _, field := range formFields {
-		source = slices.DeleteFunc(source, func(m member) bool { return strings.TrimSuffix(m.name, beforeSuffix) == field.name })
-	}
-	e.source = source
-	return e, e.before != nil || e.after != nil
-}
-
-// parseImage decodes the "before" or "after" row of a change event. JSON fields in the source object describe
-// the encoding. For example, "base64" lists the base64-encoded columns.
-//
-// For the "before" row, pass the suffix "_before". parseImage then reads "base64_before" instead of "base64" if
-// it exists, and likewise for the other fields.
-func parseImage(data []byte, source object, suffix string) []column {
-	row := parseObject(data)
-	if row == nil {
-		return nil
-	}
-	decode := func(name string, into any) {
-		value := source.get(name + suffix)
-		if value == nil {
-			value = source.get(name)
-		}
-		// These fields of the event are optional. If one is absent, Unmarshal fails and leaves its target
-		// empty.
-		_ = json.Unmarshal(value, into)
-	}
-	var base64, unavailable []string
-	var types map[string]string
-	decode("base64", &base64)
-	decode("types", &types)
-	decode("unavailable", &unavailable)
-	columns := make([]column, len(row))
-	for i, m := range row {
-		f := form{slices.Contains(base64, m.name), types[m.name], slices.Contains(unavailable, m.name)}
-		columns[i] = column{columnForm{m.name, f}, m.value}
-	}
-	return columns
-}
-
-// encode returns the event as JSON. The caller may have removed columns or values since parsing it. encode
-// therefore regenerates the fields that describe the columns, such as the list of base64-encoded columns.
-func (e rowEvent) encode() []byte {
-	before, was := encodeImage(e.before)
-	after, now := encodeImage(e.after)
-	if e.after == nil {
-		now = was
-	} else if e.before == nil {
-		was = now
-	}
-	source := e.source.append(nil)
-	if len(e.source) > 0 {
-		source = append(appendForms(source[:len(source)-1], was, now), '}')
-	}
-	out := slices.Clone(e.envelope)
-	for i, m := range out {
-		switch m.name {
-		case "before":
-			out[i].value = before
-		case "after":
-			out[i].value = after
-		case "source":
-			out[i].value = source
-		}
-	}
-	return out.append(nil)
-}
-
-func encodeImage(columns []column) (data []byte, forms []columnForm) {
-	if columns == nil {
-		return []byte("null"), nil
-	}
-	row := make(object, len(columns))
-	for i, c := range columns {
-		row[i], forms = member{c.name, c.value}, append(forms, c.columnForm)
-	}
-	return row.append(nil), forms
 }

@@ -13,13 +13,15 @@ type columnForm struct {
 //
 // If an update's old row is encoded differently from its new row, an extra field such as "base64_before"
 // describes the old row.
-var formFields = []struct {
-	name   string
-	encode func([]columnForm) []byte
-}{
+var formFields = []formField{
 	{"base64", func(all []columnForm) []byte { return namesWhere(all, func(f form) bool { return f.base64 }) }},
 	{"types", typesOf},
 	{"unavailable", func(all []columnForm) []byte { return namesWhere(all, func(f form) bool { return f.unavailable }) }},
+}
+
+type formField struct {
+	name   string
+	encode func([]columnForm) []byte
 }
 
 const beforeSuffix = "_before"
@@ -59,11 +61,11 @@ func namesWhere(all []columnForm, match func(form) bool) []byte {
 //   - numbers written as JSON strings, which look like text
 //   - text written as base64, which looks like a blob
 func typesOf(all []columnForm) []byte {
-	var types object
+	types := []Column{}
 	for _, c := range all {
 		if c.kind != "" {
-			types = append(types, member{c.name, appendText(nil, c.kind)})
+			types = append(types, Column{Name: c.name, Value: appendText(nil, c.kind)})
 		}
 	}
-	return types.append(nil)
+	return appendObject(nil, types, nil)
 }

@@ -1,6 +1,7 @@
 package debezium
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,8 +21,12 @@ type Source struct {
 const Read rows.Op = "r"
 
 // AppendRow appends a row event to b. The caller must close the JSON object with [AppendOrder] or [End].
-func (s *Source) AppendRow(b []byte, e *rows.Event) []byte {
-	before, after := image{t: e.Table, row: e.Before}, image{t: e.Table, row: e.After}
+func (s *Source) AppendRow(b []byte, e *rows.Event) []byte { return s.AppendRowWithout(b, e, nil) }
+
+// AppendRowWithout is like [Source.AppendRow], but leaves out the columns whose element of omit is true, as
+// [Event.AppendWithout] does. If omit is nil, it leaves out none.
+func (s *Source) AppendRowWithout(b []byte, e *rows.Event, omit []bool) []byte {
+	before, after := image{t: e.Table, row: e.Before, omit: omit}, image{t: e.Table, row: e.After, omit: omit}
 	b = before.append(append(b, `{"before":`...))
 	b = after.append(append(b, `,"after":`...))
 	b = append(append(append(b, `,"op":"`...), string(e.Op)...), `","key":`...)
@@ -71,8 +76,9 @@ func (s *Source) append(b []byte, table string) []byte {
 
 // image holds a row's values either before or after a change.
 type image struct {
-	t   *rows.Table
-	row []rows.Value
+	t    *rows.Table
+	row  []rows.Value
+	omit []bool // by column, or nil
 	// Decoding hints for the columns whose JSON value is ambiguous. For example, a base64-encoded blob looks
 	// like text.
 	forms []columnForm
@@ -83,11 +89,13 @@ func (m *image) append(b []byte) []byte {
 		return append(b, "null"...)
 	}
 	b = append(b, '{')
+	count := 0
 	for i, v := range m.row {
-		if i > 0 {
-			b = append(b, ',')
+		if m.omit != nil && m.omit[i] {
+			continue
 		}
-		b = append(appendText(b, m.t.Columns[i].Name), ':')
+		b = appendName(b, count, m.t.Columns[i].Name)
+		count++
 		var f form
 		if b, f = appendValue(b, v); f != (form{}) {
 			m.forms = append(m.forms, columnForm{m.t.Columns[i].Name, f})
@@ -96,14 +104,15 @@ func (m *image) append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// appendKey appends the row's primary key, or its rowid if the table has no primary key or the key contains
-// NULL.
+// KeyedByRowid reports whether a row's event has the rowid as its key, because the table has no primary key or the key
+// contains NULL.
+func KeyedByRowid(t *rows.Table, row []rows.Value) bool {
+	return len(t.Primary) == 0 || slices.ContainsFunc(t.Primary, func(c int) bool { return row[c].Kind == rows.Null })
+}
+
+// appendKey appends the row's primary key or its rowid.
 func appendKey(b []byte, t *rows.Table, rowid int64, row []rows.Value) []byte {
-	hasKey := len(t.Primary) > 0
-	for _, c := range t.Primary {
-		hasKey = hasKey && row[c].Kind != rows.Null
-	}
-	if !hasKey {
+	if KeyedByRowid(t, row) {
 		return append(strconv.AppendInt(append(b, `{"rowid":`...), rowid, 10), '}')
 	}
 	for i, c := range t.Primary {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ func TestForms(t *testing.T) {
 	} {
 		event := encode(c.before, c.after)
 		expectForms(t, event, c.want)
-		if again := WithoutColumns(event, func(string) bool { return false }); !bytes.Equal(again, event) {
+		if again := withoutColumns(t, event, func(string) bool { return false }); !bytes.Equal(again, event) {
 			t.Errorf("decoding and encoding turns\n%s into\n%s", event, again)
 		}
 	}
@@ -85,9 +86,54 @@ func TestShorten(t *testing.T) {
 }
 
 func TestWithoutColumns(t *testing.T) {
-	event := WithoutColumns(encode([]rows.Value{text("x"), blob(1)}, []rows.Value{text("y"), text("\xe9")}),
+	event := withoutColumns(t, encode([]rows.Value{text("x"), blob(1)}, []rows.Value{text("y"), text("\xe9")}),
 		func(column string) bool { return column == "a" })
 	if expectForms(t, event, ""); !bytes.HasPrefix(event, []byte(`{"before":{"z":"x"},"after":{"z":"y"},`)) {
 		t.Errorf("%s", event)
 	}
+}
+
+func withoutColumns(t *testing.T, event []byte, drop func(string) bool) []byte {
+	t.Helper()
+	var e Event
+	if err := e.Decode(event); err != nil {
+		t.Fatal(err)
+	}
+	return e.AppendWithout(nil, drop)
+}
+
+// An Event that has decoded other events must not retain anything of them.
+func TestDecodeForgetsEarlierEvents(t *testing.T) {
+	var reused Event
+	for _, event := range [][]byte{
+		encode([]rows.Value{text("x"), blob(1)}, []rows.Value{text("y"), text("\xe9")}),
+		encode(nil, []rows.Value{text("y"), text("z")}),
+		encode([]rows.Value{text("y"), text("z")}, nil),
+		[]byte(`{"source":{"table":7}}`),
+		[]byte(`{"source":{"table":7}}`),
+		[]byte(`{"after":{"other":1}}`),
+		[]byte(`{"after":{"other":`),
+		[]byte(`{"reason":"none"}`),
+	} {
+		var fresh Event
+		wantErr, err := fresh.Decode(event), reused.Decode(event)
+		if (err == nil) != (wantErr == nil) || err == nil && !reflect.DeepEqual(reused, fresh) {
+			t.Errorf("%s: got %+v, %v; want %+v, %v", event, reused, err, fresh, wantErr)
+		}
+	}
+}
+
+func FuzzAppendTextEqualsEncodingJSON(f *testing.F) {
+	for _, s := range []string{"", "<&>\x7f", "\"\\/\b\f\n\r\t\x00\x1f", "Größe \u202e\ufffd😀", "a\u2028", "\u2029", "\xff\xed\xa0\x80"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		want := bytes.NewBufferString("x")
+		e := json.NewEncoder(want)
+		e.SetEscapeHTML(false)
+		_ = e.Encode(s)
+		if got := string(appendText([]byte("x"), s)) + "\n"; got != want.String() {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }

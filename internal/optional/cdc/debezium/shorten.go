@@ -2,6 +2,7 @@ package debezium
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
 )
@@ -16,15 +17,14 @@ func Shorten(event []byte, limit int) []byte {
 	if len(event) <= limit {
 		return event
 	}
-	e, ok := parseRow(event)
-	if !ok {
+	var e Event
+	if e.Decode(event) != nil || !e.hasRow() {
 		return event
 	}
-	before, after := longestFirst(e.before), longestFirst(e.after)
+	before, after := longestFirst(e.Before), longestFirst(e.After)
+	forms := e.Source.decodedForms()
 	without := func(ofBefore, ofAfter int) []byte {
-		short := e
-		short.before, short.after = omit(e.before, before[:ofBefore]), omit(e.after, after[:ofAfter])
-		return short.encode()
+		return e.appendEdited(nil, omit(e.Before, forms.before, before[:ofBefore]), omit(e.After, forms.after, after[:ofAfter]), nil)
 	}
 	ofAfter := sort.Search(len(after), func(n int) bool { return len(without(len(before), n)) <= limit })
 	ofBefore := sort.Search(len(before), func(n int) bool { return len(without(n, ofAfter)) <= limit })
@@ -32,35 +32,23 @@ func Shorten(event []byte, limit int) []byte {
 }
 
 // longestFirst returns the indexes of the values that are worth omitting, in order of decreasing length.
-func longestFirst(columns []column) (indexes []int) {
+func longestFirst(columns []Column) (indexes []int) {
 	for i, c := range columns {
-		if len(c.value) > minOmitted {
+		if len(c.Value) > minOmitted {
 			indexes = append(indexes, i)
 		}
 	}
-	slices.SortStableFunc(indexes, func(a, b int) int { return cmp.Compare(len(columns[b].value), len(columns[a].value)) })
+	slices.SortStableFunc(indexes, func(a, b int) int { return cmp.Compare(len(columns[b].Value), len(columns[a].Value)) })
 	return indexes
 }
 
-// omit returns a copy of columns in which the values at the given indexes are replaced with the [Unavailable]
+// omit returns a copy of a row in which the values at the given indexes are replaced with the [Unavailable]
 // placeholder.
-func omit(columns []column, indexes []int) []column {
-	columns = slices.Clone(columns)
+func omit(columns []Column, forms map[string]form, indexes []int) editedRow {
+	row := editedRow{slices.Clone(columns), map[string]form{}}
+	maps.Copy(row.forms, forms)
 	for _, i := range indexes {
-		columns[i].value, columns[i].form = []byte(`"`+Unavailable+`"`), form{unavailable: true}
+		row.columns[i].Value, row.forms[columns[i].Name] = []byte(`"`+Unavailable+`"`), form{unavailable: true}
 	}
-	return columns
-}
-
-// WithoutColumns removes from a row event the columns for which the callback returns true. They disappear from
-// the old row, the new row, and metadata such as the list of base64-encoded columns. The event's "key" object
-// is not changed. Other kinds of event are returned as they are.
-func WithoutColumns(event []byte, drop func(column string) bool) []byte {
-	e, ok := parseRow(event)
-	if !ok {
-		return event
-	}
-	dropped := func(c column) bool { return drop(c.name) }
-	e.before, e.after = slices.DeleteFunc(e.before, dropped), slices.DeleteFunc(e.after, dropped)
-	return e.encode()
+	return row
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/lsnode/lsnode/internal/optional/rows"
 )
 
@@ -54,7 +56,7 @@ func appendValue(b []byte, v rows.Value) (_ []byte, f form) {
 		}
 		if v.Kind == rows.Text {
 			if utf8.Valid(v.Bytes) {
-				return appendText(b, string(v.Bytes)), f
+				return appendText(b, v.Bytes), f
 			}
 			f.kind = "text"
 		}
@@ -79,15 +81,25 @@ func appendReal(b []byte, f float64) []byte {
 }
 
 // appendText appends s as a JSON string, with a fast path for text that needs no escaping.
-func appendText(b []byte, s string) []byte {
+func appendText[T string | []byte](b []byte, s T) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c == '"' || c == '\\' || c >= utf8.RuneSelf {
-			var out bytes.Buffer
-			e := json.NewEncoder(&out)
-			e.SetEscapeHTML(false)
-			_ = e.Encode(s) // encoding a string cannot fail
-			return append(b, bytes.TrimSuffix(out.Bytes(), []byte("\n"))...)
+			return appendEscaped(b, s)
 		}
 	}
 	return append(append(append(b, '"'), s...), '"')
+}
+
+// appendEscaped appends s as a JSON string. Nodes of all versions must produce the same bytes, which are those of
+// encoding/json. The faster jsontext differs in invalid UTF-8 and in Unicode's line and paragraph separators.
+func appendEscaped[T string | []byte](b []byte, s T) []byte {
+	quoted, err := jsontext.AppendQuote(b, s)
+	if added := quoted[len(b):]; err == nil && !bytes.Contains(added, []byte("\u2028")) && !bytes.Contains(added, []byte("\u2029")) {
+		return quoted
+	}
+	var out bytes.Buffer
+	e := json.NewEncoder(&out)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(string(s)) // encoding a string cannot fail
+	return append(b, bytes.TrimSuffix(out.Bytes(), []byte("\n"))...)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
+	"github.com/lsnode/lsnode/internal/optional/cdc/debezium"
 )
 
 // A sink with the option column=TABLE.COLUMN gets only the listed columns. Unlike exclusions, the list needs no guesses
@@ -54,9 +55,9 @@ func (s selection) widenedSince(digests tableSet) (tables []string) {
 }
 
 // isRowid reports whether a member of a row event's key is SQLite's rowid, rather than a column of that name.
-func isRowid(member string, data []byte) bool {
-	var event struct{ Before, After map[string]json.RawMessage }
-	return member == "rowid" && json.Unmarshal(data, &event) == nil && event.Before[member] == nil && event.After[member] == nil
+func isRowid(member string, e *debezium.Event) bool {
+	named := func(c debezium.Column) bool { return c.Name == member }
+	return member == "rowid" && !slices.ContainsFunc(e.Before, named) && !slices.ContainsFunc(e.After, named)
 }
 
 // renamedIntoList returns the table in which the event e gives an unlisted column a listed name, or "".
@@ -69,7 +70,7 @@ func (s selection) renamedIntoList(e changelog.Event) string {
 		}
 	}
 	if len(s.listed) == 0 || e.Type != changelog.Schema || json.Unmarshal(e.Data, &event) != nil {
-		return "" // [selection.redact] reports a malformed event
+		return "" // [redactor.redact] reports a malformed event
 	}
 	for _, change := range event.TableChanges {
 		for i, was := range change.From.Columns[:min(len(change.From.Columns), len(change.Table.Columns))] {

@@ -282,7 +282,9 @@ func TestSchemaWithoutItsKeyIsWithheld(t *testing.T) {
 	} {
 		r, err := ParseReceiver("s=nats://h/s#" + options)
 		if err == nil {
-			_, err = r.selection.redact(renamed)
+			columns := redactor{selection: r.selection}
+			testenv.Must(t, columns.decode(renamed))
+			_, err = columns.redact(renamed)
 		}
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", options, err, want)

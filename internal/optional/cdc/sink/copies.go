@@ -43,7 +43,7 @@ func (s selection) renamedColumn(c changelog.Copy, columns, source []string) str
 		switch at := slices.Index(columns, name); {
 		case !s.excludes(c.Source, name):
 			sameShape = sameShape && at >= 0
-		// In place, a column moves back only if it was added again. [selection.redact] detects a plain rename.
+		// In place, a column moves back only if it was added again. [redactor.redact] detects a plain rename.
 		case inPlace && (at > i || at < 0 && len(columns) < len(source)), !inPlace && at < 0:
 			lost = append(lost, i)
 		}

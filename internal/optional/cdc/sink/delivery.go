@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// batchBytes is the size at which a batch is sent. The batch includes the event that crosses the limit.
-	batchBytes = 256 << 10
 	// maxOffsetLen limits the length in bytes of an encoded offset, which is stored in the cluster state.
 	maxOffsetLen = 1024
 	// maxScanLen is the room that an offset needs for a backfill's position within a table.
@@ -103,17 +101,22 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
 	}
-	handle := d.eventHandler(ctx, at)
+	pending := &batch{delivery: d}
+	handle := d.eventHandler(ctx, at, pending)
 	if at.complete {
 		if err := handle(changelog.Completed(at.id)); err != nil {
 			return err
 		}
 	}
 	filter := d.to.selection.filter()
+	filter.Idle = func() error { return pending.flushEarly(ctx) }
 	filter.CheckCopy = func(c changelog.Copy, columns, source []string) error {
 		c.Column = d.to.selection.renamedColumn(c, columns, source)
 		if len(source) > 0 && !d.to.selection.mayCopy(c, columns, source) {
 			return nil
+		}
+		if err := pending.flushEarly(ctx); err != nil {
+			return err
 		}
 		return d.holdCopy(ctx, c)
 	}
@@ -129,12 +132,13 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 		started = true
 		return err
 	})
+	// The events before the one that failed are still due. Sending them fails only if ctx is canceled.
+	_ = pending.flushEarly(ctx)
 	d.blocked = d.blocked || started && ctx.Err() == nil
 	return err
 }
 
-// eventHandler returns a callback that sends change events to the receiver in batches. A batch never spans two
-// transactions, so changes that are resent after a failover form the same batches.
+// eventHandler returns a callback that sends change events to the receiver in batches.
 //
 // Sometimes the receiver gets a copy of whole tables, between a "begin" and a "complete" event. After a
 // failover, the next primary resumes from the last saved progress. The callback therefore saves its progress at
@@ -145,18 +149,17 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 //     for tables not yet copied.
 //   - Before "complete". Message IDs have a different form during a copy. If the next primary were still
 //     copying, it would resend changes under new IDs, defeating deduplication.
-func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
-	var batch []message
-	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
-	exclusions := exclusionCheck{delivery: d}
-	flush := func() error {
-		messages := batch
-		batch, size = nil, 0
-		return d.deliver(ctx, messages)
-	}
+func (d *delivery) eventHandler(ctx context.Context, at offset, pending *batch) func(changelog.Event) error {
+	keys := keyGenerator{receiver: d.to.Name, database: d.database}
+	exclusions, columns := exclusionCheck{delivery: d}, redactor{selection: d.to.selection}
 	return func(e changelog.Event) (err error) {
 		first := at.id == "" // A new receiver has no position yet. Its first position is saved immediately, below.
 		known := at.known
+		if e.Type == changelog.Begin { // It may pause delivery, and it moves the offset.
+			if err := pending.flushEarly(ctx); err != nil {
+				return err
+			}
+		}
 		if at.known, err = d.trackTables(ctx, e, known); err != nil {
 			return err
 		}
@@ -166,9 +169,9 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			err = d.persistOffset(ctx, at)
 			at.begins++
 			// A Begin event tells the client to discard all its data, so drop the events that are not sent yet.
-			batch, size = nil, 0
+			pending.discard()
 		case changelog.Complete:
-			if err = flush(); err == nil {
+			if err = pending.flush(ctx); err == nil {
 				at.id, at.complete = e.ID, true
 				err = d.persistOffset(ctx, at)
 			}
@@ -176,26 +179,24 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err != nil {
 			return err
 		}
-		if err := exclusions.check(e); err != nil {
+		if err := columns.decode(e); err != nil {
+			return err
+		}
+		if err := exclusions.check(e, &columns.event); err != nil {
 			return err
 		}
 		if key := keys.next(e, at); e.Type != "" {
-			data, err := d.to.selection.redact(e)
+			data, err := columns.redact(e)
 			if err != nil {
 				return err
 			}
-			batch = append(batch, message{d.database, key, time.Now(), e.ID, e.Type, data})
-			size += len(data)
+			pending.add(message{database: d.database, key: key, read: time.Now(), ID: e.ID, Event: e.Type, Data: data}, at)
 		}
-		if e.Type == changelog.Change && len(batch) < d.to.maxBatch && size < batchBytes {
+		if pending.continuesAfter(e.Type) {
 			return nil
 		}
-		if err := flush(); err != nil {
+		if err := pending.flush(ctx); err != nil {
 			return err
-		}
-		if e.Type != "" {
-			d.blocked = false
-			d.recordResult(nil)
 		}
 		at.id, at.complete = e.ID, false
 		if table := d.to.selection.renamedIntoList(e); table != "" {
@@ -233,28 +234,6 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 		}
 	}
 	return nil
-}
-
-// deliver publishes messages, retrying until the receiver acknowledges them or ctx is canceled. A 410 Gone
-// response cancels all deliveries to the receiver.
-func (d *delivery) deliver(ctx context.Context, messages []message) error {
-	if len(messages) == 0 {
-		return nil
-	}
-	for failed := 0; ; failed++ {
-		err := d.to.publish(ctx, messages)
-		if errors.Is(err, errGone) {
-			d.to.cancel(errGone)
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err == nil {
-			return nil
-		}
-		d.recordResult(err)
-		d.waitToRetry(ctx, failed, err)
-	}
 }
 
 // waitToRetry sleeps after an attempt that failed with err. The delay grows with the given number of earlier

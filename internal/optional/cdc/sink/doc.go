@@ -7,7 +7,8 @@
 //
 // Only the primary sends. It runs one delivery per receiver and database. A delivery has no queue: it holds its
 // position in the change log until the receiver acknowledges the last batch, for days if necessary. Events
-// therefore arrive in order, and a slow receiver blocks only its own deliveries.
+// therefore arrive in order, and a slow receiver blocks only its own deliveries. A webhook gets a batch as one
+// request. NATS gets each event as a message, with several in flight if the stream can enforce their order.
 //
 // A delivery saves its progress, called its offset, in the cluster state. If the primary dies, the next primary
 // resends the events since the last saved offset. Delivery is thus at least once. A resent event has the same

@@ -1,7 +1,6 @@
 package sink
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,18 +62,15 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 // create.
 //
 // checkEvent uses only the event, because the current schema may be much newer. It checks an exclusion only if
-// that exclusion names both the column and its exact table.
-func checkEvent(required []exclusion, e changelog.Event) error {
+// that exclusion names both the column and its exact table. If there is such an exclusion, event must be e's decoded
+// data.
+func checkEvent(required []exclusion, e changelog.Event, event *debezium.Event) error {
+	if e.Narrowed { // An earlier row with the same columns has passed this check.
+		return nil
+	}
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
 		return nil
-	}
-	var event struct {
-		Before, After map[string]json.RawMessage
-		Source        struct{ Table string }
-	}
-	if err := json.Unmarshal(e.Data, &event); err != nil {
-		return fmt.Errorf("check the exclusions for event %s: %w", e.ID, err)
 	}
 	row, table := event.After, changelog.Fold(event.Source.Table)
 	if row == nil {
@@ -92,13 +88,8 @@ func checkEvent(required []exclusion, e changelog.Event) error {
 	return nil
 }
 
-func hasColumn(row map[string]json.RawMessage, folded string) bool {
-	for name := range row {
-		if changelog.Fold(name) == folded {
-			return true
-		}
-	}
-	return false
+func hasColumn(row []debezium.Column, folded string) bool {
+	return slices.ContainsFunc(row, func(c debezium.Column) bool { return changelog.Fold(c.Name) == folded })
 }
 
 // exclusionCheck protects the tables and columns that a sink's options exclude by name. It detects typos and
@@ -117,8 +108,8 @@ type exclusionCheck struct {
 //
 // For example, if an excluded name matches no table, it may be a typo, and the intended table would be sent.
 // check then rejects row changes. It accepts other events, so that a database without any tables yet is not an
-// error.
-func (c *exclusionCheck) check(e changelog.Event) error {
+// error. The decoded event comes from [redactor.decode].
+func (c *exclusionCheck) check(e changelog.Event, decoded *debezium.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
 		return nil
@@ -126,7 +117,7 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	if !c.current || e.Type == changelog.Schema || e.Type == changelog.Begin {
 		c.inspectSchema()
 	}
-	if err := checkEvent(s.required, e); err != nil {
+	if err := checkEvent(s.required, e, decoded); err != nil {
 		return err
 	}
 	if e.Type == changelog.Change && len(s.required) > 0 {

@@ -11,25 +11,31 @@ import (
 
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
 	"github.com/lsnode/lsnode/internal/optional/cdc/debezium"
+	"github.com/lsnode/lsnode/internal/sys/jsonwalk"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 // message is an event from the change log, prepared for delivery to a webhook or to NATS.
 type message struct {
 	database string
-	key      string          // ID by which the receiver detects duplicates; see keyGenerator.next
-	read     time.Time       // when the event was read from the change log
-	ID       string          `json:"id"` // event ID in the change log
-	Event    string          `json:"event"`
-	Data     json.RawMessage `json:"data"`
+	key      string    // ID by which the receiver detects duplicates; see keyGenerator.next
+	read     time.Time // when the event was read from the change log
+	// resume, if set, is the delivery's offset once the receiver has acknowledged this message.
+	resume *offset
+	ID     string          `json:"id"` // event ID in the change log
+	Event  string          `json:"event"`
+	Data   json.RawMessage `json:"data"`
 }
 
 // publisher sends messages to one receiver. It must be safe for concurrent use, because each database's changes
 // are sent from a separate goroutine.
 type publisher interface {
 	// publish returns nil once the receiver has acknowledged all messages, which belong to one database. After
-	// an error the receiver may have some of them.
-	publish(ctx context.Context, messages []message) error
+	// an error the receiver may have some of them. If the receiver acknowledges them in parts, publish calls
+	// acknowledged with the length of each part.
+	publish(ctx context.Context, messages []message, acknowledged func(count int)) error
+	// maxBatch returns the largest number of messages for the next call of publish.
+	maxBatch() int
 }
 
 // errGone means that a webhook responded 410 Gone and wants no more requests.
@@ -91,17 +97,28 @@ func Position(id string) walstream.Position {
 
 // eventMeta holds the fields of an event's data that publishers need.
 type eventMeta struct {
-	// Time is the commit time in Unix milliseconds. It is zero for the event types "begin" and "complete".
-	Time   int64 `json:"ts_ms"`
-	Source struct {
-		Table *string `json:"table"`
-		Time  int64   `json:"ts_ms"`
-	} `json:"source"`
+	table *string // nil if the event has no table
+	// time is the commit time in Unix milliseconds. It is zero for the event types "begin" and "complete".
+	time int64
 }
 
 func (m *message) meta() (a eventMeta) {
-	_ = json.Unmarshal(m.Data, &a) // missing fields stay zero
+	_ = jsonwalk.Walk(m.Data, a.read) // missing fields stay zero
 	return a
+}
+
+// read reads an event or its source, both of which may have a time.
+func (a *eventMeta) read(r *jsonwalk.Reader) {
+	for name := range r.Object() {
+		switch string(name) {
+		case "source":
+			a.read(r)
+		case "table":
+			a.table = new(string(r.Text()))
+		case "ts_ms":
+			a.time = max(a.time, r.Int())
+		}
+	}
 }
 
 // The fit method shrinks an oversized row event to the given number of bytes by replacing long column values

@@ -16,9 +16,33 @@ type natsStream struct {
 	*stream.JetStream
 }
 
-// publish implements [publisher]. messages must hold exactly one message.
-func (n *natsStream) publish(ctx context.Context, messages []message) error {
-	m := messages[0] // Work on a copy, because fit may omit long values and a retry should start from the full message.
+// maxBatch implements [publisher].
+func (n *natsStream) maxBatch() int { return n.UsefulBacklog() }
+
+// publish implements [publisher]. It keeps several messages in flight where the stream can enforce their order.
+func (n *natsStream) publish(ctx context.Context, messages []message, acknowledged func(int)) error {
+	kept := make([]stream.KeptMessage, len(messages))
+	for i, m := range messages {
+		kept[i] = stream.KeptMessage{Subject: n.subject(&m), ID: m.key, Data: m.Data,
+			Header: map[string][]string{"Lsnode-Event": {m.Event}, "Lsnode-Id": {m.ID}}}
+	}
+	for len(kept) > 0 {
+		stored := n.KeepWindow(ctx, kept)
+		if stored == 0 {
+			if err := n.publishAlone(ctx, kept[0]); err != nil {
+				return err
+			}
+			stored = 1
+		}
+		acknowledged(stored)
+		kept = kept[stored:]
+	}
+	return nil
+}
+
+// publishAlone publishes one message and waits for its acknowledgment. It omits long values if the message is too large.
+func (n *natsStream) publishAlone(ctx context.Context, full stream.KeptMessage) error {
+	m := message{Data: full.Data}
 	limit, err := n.Most()
 	if err != nil {
 		return err
@@ -26,9 +50,8 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 	if err := m.fit(limit); err != nil {
 		return fmt.Errorf("%w, or raise max_payload of the NATS server", err)
 	}
-	subject, header := n.subject(&m), map[string][]string{"Lsnode-Event": {m.Event}, "Lsnode-Id": {m.ID}}
 	for data := m.Data; ; {
-		err := n.Keep(ctx, subject, m.key, header, data)
+		err := n.Keep(ctx, full.Subject, full.ID, full.Header, data)
 		if errors.Is(err, stream.ErrNotKept) {
 			return fmt.Errorf("%w; create one, for example with: nats stream add NAME --subjects '%s.>'", err, n.prefix)
 		}
@@ -37,7 +60,7 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 		}
 		// JetStream rejected the event as too large. We may lack permission to query its size limit, so find a
 		// size that fits by trial: shrink the event by a quarter and retry.
-		shorter := debezium.Shorten(messages[0].Data, len(data)*3/4)
+		shorter := debezium.Shorten(full.Data, len(data)*3/4)
 		if len(shorter) >= len(data) {
 			return fmt.Errorf("%w: the event has %d bytes without its long values; raise the stream's max_msg_size, "+
 				"or add exclude-table=NAME to the sink's options",
@@ -50,7 +73,7 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 // subject returns PREFIX.DATABASE.TABLE, or PREFIX.DATABASE for an event without a table.
 func (n *natsStream) subject(m *message) string {
 	s := n.prefix + "." + token(m.database)
-	if table := m.meta().Source.Table; table != nil {
+	if table := m.meta().table; table != nil {
 		s += "." + token(*table)
 	}
 	return s

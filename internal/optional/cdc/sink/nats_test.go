@@ -3,6 +3,7 @@ package sink
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -42,7 +43,8 @@ func streamOf(t *testing.T, s *server.Server) jetstream.Stream {
 	t.Cleanup(nc.Close)
 	js, err := jetstream.New(nc)
 	testenv.Must(t, err)
-	stream, err := js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{Name: "changes", Subjects: []string{"shop.eu.>"}})
+	stream, err := js.CreateOrUpdateStream(t.Context(),
+		jetstream.StreamConfig{Name: "changes", Subjects: []string{"shop.eu.>"}, AllowBatchPublish: true})
 	testenv.Must(t, err)
 	return stream
 }
@@ -169,4 +171,83 @@ func TestStreamMessageSize(t *testing.T) {
 	// shortened.
 	w.Commit("INSERT INTO named VALUES(printf('%.*c',10000,'k'),1)", false)
 	testenv.Eventually(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "max_msg_size") })
+}
+
+// storedMessages returns all messages of a stream.
+func storedMessages(t *testing.T, s jetstream.Stream) (all []*jetstream.RawStreamMsg) {
+	t.Helper()
+	for seq := range messages(t, s) {
+		m, err := s.GetMsg(t.Context(), seq+1)
+		testenv.Must(t, err)
+		all = append(all, m)
+	}
+	return all
+}
+
+// A sink that has fallen behind sends small transactions together. A pause does not hold back the events before it.
+func TestNATSSendsABacklogInWindowsUpToAPause(t *testing.T) {
+	w, m, _, _ := newSetup(t, "CREATE TABLE users(id INTEGER PRIMARY KEY, name, secret)")
+	ns := natsServer(t, t.TempDir(), 0)
+	stream := streamOf(t, ns)
+	receiver := "s=" + ns.ClientURL() + "/shop.eu#exclude-column=users.secret"
+	_, end := send(t, m, receiver)
+	testenv.Eventually(t, "the snapshot", func() bool {
+		all := storedMessages(t, stream)
+		return len(all) > 0 && all[len(all)-1].Header.Get("Lsnode-Event") == "complete"
+	})
+	end()
+	const commits = 300
+	snapshot := messages(t, stream)
+	for i := range commits {
+		w.Commit(fmt.Sprintf("INSERT INTO users VALUES(%d,'n','s')", i), false)
+	}
+	w.Commit("CREATE TABLE new_users(id INTEGER PRIMARY KEY, name, secret)", false)
+	testenv.Eventually(t, "the change log", func() bool {
+		found, _ := m.feed.HasTable("new_users")
+		return found
+	})
+
+	s, _ := send(t, m, receiver)
+	testenv.Eventually(t, "the pause", func() bool { return errors.Is(s.Status("app")[0].Err, errExclusion) })
+	all, spanning := storedMessages(t, stream)[snapshot:], 0
+	if len(all) != 2*commits {
+		t.Fatalf("got %d events before the pause, want %d", len(all), 2*commits)
+	}
+	for i := range commits {
+		row := all[2*i]
+		if !strings.Contains(string(row.Data), fmt.Sprintf(`"key":{"id":%d}`, i)) {
+			t.Fatalf("row %d is %s", i, row.Data)
+		}
+		if row.Header.Get(jetstream.ExpectedLastMsgIDHeader) != "" {
+			spanning++
+		}
+	}
+	if spanning == 0 {
+		t.Error("no window spans two transactions")
+	}
+	if got, want := s.Status("app")[0].Offset, all[len(all)-1].Header.Get("Lsnode-Id"); got != want {
+		t.Errorf("the offset is %s, want %s", got, want)
+	}
+}
+
+// If a stream fills up within a batch, the offset shows the last event that it stored. Nothing is therefore resent
+// after a long stall.
+func TestNATSOffsetAdvancesWithinABatch(t *testing.T) {
+	_, m, _, _ := newSetup(t, "WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<400) INSERT INTO orders(id) SELECT i FROM n")
+	ns := natsServer(t, t.TempDir(), 0)
+	nc, err := nats.Connect(ns.ClientURL())
+	testenv.Must(t, err)
+	defer nc.Close()
+	js, err := jetstream.New(nc)
+	testenv.Must(t, err)
+	stream, err := js.CreateStream(t.Context(),
+		jetstream.StreamConfig{Name: "s", Subjects: []string{"s.>"}, MaxMsgs: 200, Discard: jetstream.DiscardNew, AllowBatchPublish: true})
+	testenv.Must(t, err)
+	s, _ := send(t, m, "s="+ns.ClientURL()+"/s")
+	testenv.Eventually(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "maximum messages") })
+	last, err := stream.GetMsg(t.Context(), 200)
+	testenv.Must(t, err)
+	if got, want := s.Status("app")[0].Offset, last.Header.Get("Lsnode-Id"); got != want {
+		t.Errorf("the offset is %s, want %s", got, want)
+	}
 }

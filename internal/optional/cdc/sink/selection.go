@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/internal/optional/cdc/changelog"
-	"github.com/lsnode/lsnode/internal/optional/cdc/debezium"
 )
 
 // selection specifies the tables and columns that a receiver gets. ASCII letters in the names are converted to
@@ -46,8 +45,14 @@ func columnKey(table, column string) string {
 }
 
 func (s selection) filter() changelog.Filter {
-	return changelog.Filter{Tables: s.tables, Exclude: s.excluded}
+	f := changelog.Filter{Tables: s.tables, Exclude: s.excluded}
+	if s.withholdsColumns() {
+		f.MayOmit = s.excludes
+	}
+	return f
 }
+
+func (s selection) withholdsColumns() bool { return len(s.columns)+len(s.listed) > 0 }
 
 func (s selection) excludes(table, column string) bool {
 	if len(s.listed) > 0 {
@@ -101,32 +106,6 @@ func (s selection) addedSince(encoded string) (widened, added []string, known bo
 		}
 	}
 	return sorted(widened), sorted(added), true
-}
-
-// redact returns a copy of an event's data without the columns that the user wants hidden. It fails if such a
-// column is part of the row's key. It also fails if the event renames such a column to a name that is not
-// hidden.
-func (s selection) redact(e changelog.Event) ([]byte, error) {
-	if len(s.columns)+len(s.listed) == 0 || e.Type != changelog.Change && e.Type != changelog.Schema {
-		return slices.Clone(e.Data), nil
-	}
-	var event struct {
-		Key    map[string]json.RawMessage
-		Source struct{ Table string }
-	}
-	if err := json.Unmarshal(e.Data, &event); err != nil {
-		return nil, fmt.Errorf("exclude columns from event %s: %w", e.ID, err)
-	}
-	table := event.Source.Table
-	if e.Type == changelog.Schema {
-		return s.redactSchema(table, e.Data)
-	}
-	for column := range event.Key {
-		if s.excludes(table, column) && (len(s.listed) == 0 || !isRowid(column, e.Data)) {
-			return nil, s.keyError(table, column)
-		}
-	}
-	return slices.Clone(debezium.WithoutColumns(e.Data, func(column string) bool { return s.excludes(table, column) })), nil
 }
 
 // keyError returns the error for a key column that the sink's options withhold.

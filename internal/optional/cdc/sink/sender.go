@@ -70,7 +70,9 @@ type Sender struct {
 type target struct {
 	*Receiver
 	publisher
-	maxBatch int             // maximum number of messages per batch
+	// perEvent is true if the receiver acknowledges and deduplicates each event rather than each batch. The limits
+	// of a batch then do not matter to it.
+	perEvent bool
 	ctx      context.Context // canceled when the Sender stops or the receiver responds 410 Gone
 	cancel   context.CancelCauseFunc
 }
@@ -102,9 +104,10 @@ func (s *Sender) Run(ctx context.Context) {
 		t.ctx, t.cancel = context.WithCancelCause(ctx)
 		defer t.cancel(nil)
 		if t.prefix == "" {
-			t.publisher, t.maxBatch = newWebhook(t.Receiver), 100
-		} else { // Send to NATS one message at a time, so that a retried message cannot be stored after its successor.
-			t.publisher, t.maxBatch = &natsStream{t.Receiver, stream.NewJetStream(t.ctx, t.url.String(), t.login)}, 1
+			t.publisher = newWebhook(t.Receiver)
+		} else {
+			t.publisher = &natsStream{t.Receiver, stream.NewJetStream(t.ctx, t.url.String(), t.login)}
+			t.perEvent = true
 		}
 		targets = append(targets, t)
 	}

@@ -49,8 +49,8 @@ func newWebhook(r *Receiver) *webhook {
 func requestBody(messages []message) []byte {
 	last := &messages[len(messages)-1]
 	when := last.read.Truncate(time.Millisecond)
-	if a := last.meta(); max(a.Time, a.Source.Time) > 0 {
-		when = time.UnixMilli(max(a.Time, a.Source.Time))
+	if committed := last.meta().time; committed > 0 {
+		when = time.UnixMilli(committed)
 	}
 	size := 256
 	for _, m := range messages {
@@ -71,8 +71,11 @@ func requestBody(messages []message) []byte {
 	return append(b, `]}}`...)
 }
 
+// maxBatch implements [publisher].
+func (*webhook) maxBatch() int { return 100 }
+
 // publish implements [publisher].
-func (w *webhook) publish(ctx context.Context, messages []message) error {
+func (w *webhook) publish(ctx context.Context, messages []message, _ func(int)) error {
 	select {
 	case w.slots <- struct{}{}:
 		defer func() { <-w.slots }()
