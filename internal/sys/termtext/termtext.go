@@ -20,6 +20,9 @@ func IsControl(r rune) bool {
 // Line returns text as one line. It replaces tabs with spaces, other control characters with question marks, and
 // invalid UTF-8 with U+FFFD.
 func Line(text string) string {
+	if isPrintableASCII(text) {
+		return text
+	}
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == '\t':
@@ -29,4 +32,13 @@ func Line(text string) string {
 		}
 		return r
 	}, text)
+}
+
+func isPrintableASCII(text string) bool {
+	for i := range len(text) {
+		if text[i] < ' ' || text[i] > '~' {
+			return false
+		}
+	}
+	return true
 }

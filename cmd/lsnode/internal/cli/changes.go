@@ -1,14 +1,11 @@
 package cli
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
-	"time"
 
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -46,17 +43,22 @@ func (c *changesCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	since := c.From
+	since, out := c.From, c.newPrinter(a)
 	return a.followStream(&c.localFlags, "changes of "+c.Database, func(received func()) error {
 		err := client.Changes(a.ctx, c.Database, since, c.Table, func(change api.Change) error {
 			received()
 			since = change.ID
-			if change.Type == "warning" {
+			switch change.Type {
+			case "change": // Another kind of event follows the rows of a transaction or snapshot.
+				return out.print(change)
+			case "warning":
+				err := out.flush()
 				a.messagef("lsnode: warning: %s\n", describeChange(change.Type, change.Data))
-				return nil
+				return err
 			}
-			return c.print(a.out, change)
+			return cmp.Or(out.print(change), out.flush())
 		})
+		err = cmp.Or(out.flush(), err)
 		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
 			// HTTP 503 is temporary, so the command should reconnect. Make the error look like a closed stream
 			// by wrapping io.EOF. Use %s for the original error, because followStream gives up if it finds an
@@ -65,148 +67,4 @@ func (c *changesCmd) Run(a *app) error {
 		}
 		return err
 	})
-}
-
-func (c *changesCmd) print(w io.Writer, change api.Change) error {
-	if change.Type == "" {
-		return nil
-	}
-	event := struct {
-		ID   string          `json:"id"`
-		Type string          `json:"type"`
-		Data json.RawMessage `json:"data"`
-	}{change.ID, change.Type, change.Data}
-	return printEvent(w, c.JSON, event, describeChange(change.Type, change.Data))
-}
-
-// changeEvent holds the fields of a change event that the text output uses.
-type changeEvent struct {
-	Op            string
-	Key           json.RawMessage
-	Before, After json.RawMessage
-	Reason        string
-	Message       string
-	DDL           string
-	Source        struct {
-		Table string
-		TS    int64 `json:"ts_ms"`
-	}
-	TableChanges []struct{ Type, ID string }
-}
-
-// describeChange formats a change event as one line of text. It returns "" for events that the text output
-// omits.
-func describeChange(kind string, data []byte) string {
-	var e changeEvent
-	if err := json.Unmarshal(data, &e); err != nil {
-		return printable(kind + " " + string(data))
-	}
-	var what string
-	switch kind {
-	case "transaction":
-		return ""
-	case "begin":
-		return printable("all rows follow: " + e.Reason)
-	case "warning":
-		return printable(e.Message)
-	case "complete":
-		return "these were all rows; from now on there are changes only"
-	case "schema":
-		if len(e.TableChanges) == 0 {
-			return ""
-		}
-		if what = e.TableChanges[0].Type + " TABLE " + e.TableChanges[0].ID; e.DDL != "" {
-			what += ": " + e.DDL
-		}
-	case "renumbered":
-		what = e.Source.Table + ": its rows have the rowids 1, 2, 3 … now"
-	default:
-		what = e.Source.Table + " " + keyText(e.Key) + e.describeRow()
-	}
-	if e.Source.TS == 0 {
-		return printable(what)
-	}
-	return time.UnixMilli(e.Source.TS).Local().Format("2006-01-02 15:04:05.000") + "  " + printable(what)
-}
-
-// describeRow formats a row event. For an update it lists only the columns that changed.
-func (e *changeEvent) describeRow() string {
-	before, after := parseFields(e.Before), parseFields(e.After)
-	var parts []string
-	switch e.Op {
-	case "d":
-		return " deleted: " + strings.Join(formatFields(before), ", ")
-	case "c":
-		return " added: " + strings.Join(formatFields(after), ", ")
-	case "r":
-		return ": " + strings.Join(formatFields(after), ", ")
-	}
-	for i, f := range after {
-		if i >= len(before) || !bytes.Equal(before[i].value, f.value) {
-			was := ""
-			if i < len(before) {
-				was = valueText(before[i].value)
-			}
-			parts = append(parts, f.name+" "+was+" → "+valueText(f.value))
-		}
-	}
-	return ": " + strings.Join(parts, ", ")
-}
-
-// field is a member of a JSON object. Fields are kept in a slice rather than a map to preserve the column
-// order.
-type field struct {
-	name  string
-	value json.RawMessage
-}
-
-// String formats f as "name=value".
-func (f field) String() string { return f.name + "=" + valueText(f.value) }
-
-func parseFields(object json.RawMessage) (all []field) {
-	d := json.NewDecoder(bytes.NewReader(object))
-	if t, err := d.Token(); err != nil || t != json.Delim('{') {
-		return nil
-	}
-	for d.More() {
-		name, err := d.Token()
-		if err != nil {
-			return all
-		}
-		f := field{name: fmt.Sprint(name)}
-		if err := d.Decode(&f.value); err != nil {
-			return all
-		}
-		all = append(all, f)
-	}
-	return all
-}
-
-func keyText(key json.RawMessage) string {
-	var values []string
-	for _, f := range parseFields(key) {
-		values = append(values, valueText(f.value))
-	}
-	return strings.Join(values, "/")
-}
-
-// maxValueRunes is the length at which the text output truncates a string value.
-const maxValueRunes = 60
-
-func valueText(value json.RawMessage) string {
-	var s string
-	if json.Unmarshal(value, &s) != nil || string(value) == "null" {
-		return strings.ReplaceAll(string(value), "null", "NULL")
-	}
-	if runes := []rune(s); len(runes) > maxValueRunes {
-		s = string(runes[:maxValueRunes]) + "…"
-	}
-	return s
-}
-
-func formatFields(fields []field) (all []string) {
-	for _, f := range fields {
-		all = append(all, f.String())
-	}
-	return all
 }

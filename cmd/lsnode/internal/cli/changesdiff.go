@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -81,7 +82,7 @@ func (c *changesCmd) printDiff(a *app, states *replay.Comparison) error {
 	// Comparing two states does not reveal when a row changed. Use Unix time 0, which the text output
 	// does not print.
 	source := debezium.Source{Database: c.Database, TXID: uint64(states.After.Position.TXID), Time: time.UnixMilli(0)}
-	count := 0
+	count, out := 0, c.newPrinter(a)
 	tables, err := states.Report(func(e rows.Event) error {
 		if err := context.Cause(a.ctx); err != nil {
 			return err
@@ -90,9 +91,9 @@ func (c *changesCmd) printDiff(a *app, states *replay.Comparison) error {
 			return nil
 		}
 		count++
-		return c.print(a.out, changeOf(source, e))
+		return out.print(changeOf(source, e))
 	})
-	if err != nil {
+	if err := cmp.Or(err, out.flush()); err != nil {
 		return err
 	}
 	c.warnUnknownTables(a, tables)

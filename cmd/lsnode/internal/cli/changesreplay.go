@@ -68,7 +68,7 @@ func (c *changesCmd) replayArchive(a *app) error {
 // play replays the timeline to its end. With --each, it prints the events.
 func (c *changesCmd) play(a *app, player *replay.Player, timeline *replay.Timeline, progress *bar) (*replay.Summary, error) {
 	summary := replay.NewSummary()
-	tables := player.Tables()
+	tables, out := player.Tables(), c.newPrinter(a)
 	err := player.Play(a.ctx, timeline.Last(), replay.Visitor{
 		Event: func(p replay.Point, e rows.Event) error {
 			if e.Op == rows.TableCreated || e.Op == rows.TableAltered {
@@ -83,13 +83,16 @@ func (c *changesCmd) play(a *app, player *replay.Player, timeline *replay.Timeli
 			if c.Each {
 				progress.erase()
 				source := debezium.Source{Database: c.Database, TXID: uint64(p.TXID), Commits: uint64(p.TXID - p.First + 1), Time: p.Time}
-				if err := c.printReplayed(a, source, e); err != nil {
+				if err := out.printReplayed(source, e); err != nil {
 					return err
 				}
 			}
 			return summary.Event(p, e)
 		},
 		Done: func(p replay.Point) error {
+			if err := out.flush(); err != nil {
+				return err
+			}
 			if p.Gap {
 				progress.erase()
 				a.messagef("warning: %s\n", p.DescribeGap())
@@ -98,7 +101,7 @@ func (c *changesCmd) play(a *app, player *replay.Player, timeline *replay.Timeli
 		},
 	})
 	progress.erase()
-	if err != nil {
+	if err := cmp.Or(err, out.flush()); err != nil {
 		return nil, err
 	}
 	summary.Finish()
@@ -110,14 +113,13 @@ func (c *changesCmd) play(a *app, player *replay.Player, timeline *replay.Timeli
 }
 
 // printReplayed prints an event with its time and transaction.
-func (c *changesCmd) printReplayed(a *app, source debezium.Source, e rows.Event) error {
+func (p *changePrinter) printReplayed(source debezium.Source, e rows.Event) error {
 	change := changeOf(source, e)
-	if c.JSON {
-		return c.print(a.out, change)
+	if p.asJSON {
+		return p.print(change)
 	}
-	when, what, _ := strings.Cut(describeChange(change.Type, change.Data), "  ")
-	_, err := fmt.Fprintf(a.out, "%s  txid %d  %s\n", when, source.TXID, what)
-	return err
+	when, what, _ := strings.Cut(p.text.describe(change.Type, change.Data), "  ")
+	return p.endLine(fmt.Sprintf("%s  txid %d  %s", when, source.TXID, what))
 }
 
 // openTimeline lists the restore points of a database, given by URL or name, up to a target. It also returns the

@@ -86,18 +86,17 @@ func (a *app) followStream(f *localFlags, what string, stream func(received func
 	}
 }
 
+// print prints an event on one line.
 func (c *eventsCmd) print(w io.Writer, e events.Event) error {
-	return printEvent(w, c.JSON, e, describeEvent(e))
+	if c.JSON {
+		return outputError(json.NewEncoder(w).Encode(e))
+	}
+	_, err := fmt.Fprintln(w, describeEvent(e))
+	return outputError(err)
 }
 
-// printEvent prints an event on one line, as JSON if asJSON is set and as the given text otherwise. In text
-// mode, an empty text prints nothing.
-func printEvent(w io.Writer, asJSON bool, event any, text string) (err error) {
-	if asJSON {
-		err = json.NewEncoder(w).Encode(event)
-	} else if text != "" {
-		_, err = fmt.Fprintln(w, text)
-	}
+// outputError wraps [errOutput] around the error of a write, if there is one.
+func outputError(err error) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errOutput, err)
 	}
