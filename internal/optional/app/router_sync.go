@@ -179,16 +179,28 @@ type syncWindow struct {
 	// loggedEarlier is set if the window has waited for the capture of earlier commits, which the ledger then lists
 	// among the window's own.
 	loggedEarlier bool
+	// flushedAll is set if the last sync has logged the commits of every database, whether or not they belong to the window.
+	flushedAll bool
 }
 
 // TrackChanges implements [proxy.Cluster].
-func (r *router) TrackChanges() (sync func(context.Context) error) {
+func (r *router) TrackChanges() (sync func(context.Context) (proxy.Marks, error)) {
 	w := r.openWindow()
 	w.coversEarlier, w.began = true, time.Now()
 	if w.term != nil {
 		w.earlier = w.term.Unconfirmed.Recent(w.began) // after the ledger's number, so that no commit falls between the two
 	}
-	return w.sync
+	return w.syncAndMark
+}
+
+// syncAndMark is like sync, and also returns the positions that [router.Committed] would. It saves that method's flush, which
+// under load would ship other requests' commits one by one. The result is unknown if a database could not be flushed.
+func (w *syncWindow) syncAndMark(ctx context.Context) (proxy.Marks, error) {
+	if err := w.sync(ctx); err != nil || !w.flushedAll {
+		return proxy.Marks{Unknown: true}, err
+	}
+	marks := w.bookmark(w.term.Ledger.Mark)
+	return marks, w.checkTerm(w.term)
 }
 
 // trackRead is like TrackChanges for a read on an always-primary path, which waits only for the commits of its window.
@@ -324,8 +336,10 @@ func (w *syncWindow) flushModified(ctx context.Context) error {
 		names = slices.Compact(names)
 	}
 	began := time.Now()
+	w.flushedAll = true
 	for _, name := range names {
 		if w.tryFlush(ctx, name, true) != nil {
+			w.flushedAll = false
 			if err := w.awaitFlush(ctx, name, began); err != nil {
 				return fmt.Errorf("capture %s: %w", name, err)
 			}

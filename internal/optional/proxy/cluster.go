@@ -62,7 +62,9 @@ type Cluster interface {
 	// until every database that was changed or created since then is durable on a quorum, or until its own
 	// timeout. It may be called repeatedly, but not concurrently. Its error wraps ErrDeposed if this node is no longer
 	// primary.
-	TrackChanges() (sync func(context.Context) error)
+	//
+	// On success, that function also returns what Committed would. The result is unknown if that would take more work.
+	TrackChanges() (sync func(context.Context) (Marks, error))
 
 	// SoleDatabase returns the name of the only proxied database, or "" if there is not exactly one.
 	SoleDatabase() string

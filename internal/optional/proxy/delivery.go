@@ -75,8 +75,9 @@ type delivery struct {
 	// It is 0 if the node was not accepting writes. The proxy uses it to detect a change of primary during the
 	// request.
 	writable uint64
-	// syncChanges, unless it is nil, waits until the commits of a write request are durable on a quorum.
-	syncChanges func(context.Context) error
+	// syncChanges, unless it is nil, waits until the commits of a write request are durable on a quorum; see
+	// [Cluster.TrackChanges].
+	syncChanges func(context.Context) (Marks, error)
 	// syncPage, unless it is nil, waits for the commits that the primary has made during the current attempt at a read.
 	syncPage func(context.Context) error
 	// standby is the value of headerStandby while this node forwards the request to a follower.

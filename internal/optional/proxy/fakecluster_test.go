@@ -268,19 +268,19 @@ func (n *fakeNode) Committed(_ context.Context, epoch uint64) (Marks, error) {
 	return Marks{At: map[string]walstream.Position{"app": n.position()}}, n.w.failing
 }
 
-func (n *fakeNode) TrackChanges() func(context.Context) error {
+func (n *fakeNode) TrackChanges() func(context.Context) (Marks, error) {
 	before := n.Seen().At["app"]
-	return func(context.Context) error {
+	return func(context.Context) (Marks, error) {
 		n.w.mu.Lock()
 		defer n.w.mu.Unlock()
 		if n.w.failing != nil || n.position().Compare(before) <= 0 {
-			return n.w.failing
+			return Marks{Unknown: true}, n.w.failing
 		}
 		n.syncs++
 		if n.w.syncErr == nil {
 			before = n.position()
 		}
-		return n.w.syncErr
+		return Marks{Unknown: true}, n.w.syncErr
 	}
 }
 

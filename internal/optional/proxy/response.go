@@ -112,8 +112,12 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 		return t.p.cfg.Cluster.Seen(), nil
 	}
 	if t.syncChanges != nil { // first, because a new database has no position until it is synced
-		if err := t.syncChanges(ctx); err != nil {
+		marks, err := t.syncChanges(ctx)
+		if err != nil {
 			return Marks{}, fmt.Errorf("%w: %w", errUnconfirmed, err)
+		}
+		if !marks.Unknown {
+			return marks, nil
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
@@ -137,9 +141,10 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 
 // trackChanges returns the function that confirms the request's commits.
 // A page view does not wait for earlier commits, because the site would then be unreadable whenever syncs fail.
-func (t *delivery) trackChanges() func(context.Context) error {
+func (t *delivery) trackChanges() func(context.Context) (Marks, error) {
 	if track := t.p.cfg.Supervisor.TrackRead; track != nil && t.class == primaryRead {
-		return track()
+		sync := track()
+		return func(ctx context.Context) (Marks, error) { return Marks{Unknown: true}, sync(ctx) }
 	}
 	return t.p.cfg.Cluster.TrackChanges()
 }

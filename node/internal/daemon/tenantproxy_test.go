@@ -275,7 +275,10 @@ func troubledTenants(t *testing.T, w *trio) {
 	testenv.Must(t, os.WriteFile(filepath.Join(primary.path, "corrupt.db"), []byte(strings.Repeat("garbage ", 1000)), 0o644))
 	testenv.Must(t, os.WriteFile(filepath.Join(primary.path, "empty.db"), nil, 0o644))
 	primary.waitFor("a refusal", func() bool { return primary.state("corrupt") == api.StateRefused })
-	b.want(primary, http.MethodPost, "healthy", http.StatusOK, 3)
+	header := b.want(primary, http.MethodPost, "healthy", http.StatusOK, 3)
+	if got := header.Get(proxy.HeaderBookmark); got != "*" {
+		t.Errorf("the bookmark is %s, although the application may have read a commit that has no position", got)
+	}
 
 	b.want(primary, http.MethodPut, "original", http.StatusOK, 1)
 	alias := filepath.Join(primary.path, "alias.db")
