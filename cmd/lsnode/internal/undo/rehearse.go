@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -276,6 +277,9 @@ func (r *rehearsal) reverseEntries(t *table, op operation, which condition) {
 func (r *rehearsal) runBatch(b batch) {
 	if len(b.ids) == 0 || r.db.err != nil {
 		return
+	}
+	if b.bytes > hugeBatchBytes { // SQLite makes several copies of a literal, and cannot reuse the memory of Go's garbage.
+		debug.FreeOSMemory()
 	}
 	n, err := r.db.try(b.sql("1"))
 	cause, _ := errors.AsType[sqlite3.Error](err)

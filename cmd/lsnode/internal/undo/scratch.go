@@ -26,7 +26,8 @@ const readOnly = "mode=ro&immutable=1"
 
 func openScratch(ctx context.Context, path, options string) *scratch {
 	s := &scratch{ctx: ctx, prepared: map[string]*sql.Stmt{}}
-	if s.db, s.err = sql.Open("sqlite3", sqldiff.URI(path, options)); s.err == nil {
+	// Package sql serializes the calls on a connection, so SQLite's own mutex would only slow down each column's read.
+	if s.db, s.err = sql.Open("sqlite3", sqldiff.URI(path, options+"&_mutex=no")); s.err == nil {
 		s.conn, s.err = s.db.Conn(ctx)
 	}
 	return s

@@ -1,7 +1,9 @@
 package undo
 
 import (
+	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -33,6 +35,9 @@ const (
 	batchBytes = 256 << 10
 )
 
+// hugeBatchBytes is the size from which a batch, which then has a single row, dominates the process's memory.
+const hugeBatchBytes = 8 << 20
+
 // batch is a run of entries that one statement reverses.
 type batch struct {
 	table   *table
@@ -54,7 +59,7 @@ func (t *table) tuple(op operation, columns []*column, before, after []any) (inv
 		values = append(values, after[slices.Index(columns, c)])
 	}
 	for i, c := range columns {
-		if sqlscript.Literal(before[i]) != sqlscript.Literal(after[i]) {
+		if !sameValue(before[i], after[i]) {
 			involved = append(involved, c)
 			values = append(values, after[i], before[i])
 		}
@@ -64,19 +69,25 @@ func (t *table) tuple(op operation, columns []*column, before, after []any) (inv
 
 // sql returns the statement that reverses the batch if guard is true. It skips a row that has changed.
 func (b *batch) sql(guard string) string {
+	head, tail := b.clauses()
+	return joinBetween(head+"(VALUES\n", b.tuples, ",\n", "\n)"+tail+guard)
+}
+
+// clauses returns the statement's text before its rows, and between its rows and its guard.
+func (b *batch) clauses() (head, tail string) {
 	t := b.table
-	values := "(VALUES\n" + strings.Join(b.tuples, ",\n") + "\n)"
 	orAbort := ""
 	if mentions(t.def.SQL, "conflict") { // ON CONFLICT REPLACE would delete a later row.
 		orAbort = " OR ABORT"
 	}
 	switch b.op {
 	case deleted:
-		return fmt.Sprintf("INSERT%s INTO %s(%s) SELECT * FROM %s WHERE %s", orAbort, t.quoted(), list(b.columns, columnName), values, guard)
+		return fmt.Sprintf("INSERT%s INTO %s(%s) SELECT * FROM ", orAbort, t.quoted(), list(b.columns, columnName)), " WHERE "
 	case inserted:
-		return fmt.Sprintf("WITH lsnode_rows(%s) AS %s DELETE FROM %s WHERE (%s) IN (SELECT %s FROM lsnode_rows AS v CROSS JOIN %[3]s AS n\n"+
-			"  WHERE %[6]s AND %s) AND %s", list(b.columns, columnName), values, t.quoted(), list(t.key(), columnName), list(t.key(), current),
-			every(t.key(), equal(current, rowAs("v"))), every(b.columns, same(current, rowAs("v"))), guard)
+		head = fmt.Sprintf("WITH lsnode_rows(%s) AS ", list(b.columns, columnName))
+		return head, fmt.Sprintf(" DELETE FROM %s WHERE (%s) IN (SELECT %s FROM lsnode_rows AS v CROSS JOIN %[1]s AS n\n"+
+			"  WHERE %[4]s AND %s) AND ", t.quoted(), list(t.key(), columnName), list(t.key(), current),
+			every(t.key(), equal(current, rowAs("v"))), every(b.columns, same(current, rowAs("v"))))
 	}
 	// The prefixes label the values for the reviewer.
 	label := func(prefix string) version {
@@ -92,9 +103,9 @@ func (b *batch) sql(guard string) string {
 		names = append(names, label("current")(c), label("restored")(c))
 		conditions = append(conditions, string(same(current, listed("current"))(c)))
 	}
-	return fmt.Sprintf("WITH lsnode_rows(%s) AS %s UPDATE%s %s AS n SET %s FROM lsnode_rows AS v\n  WHERE %s AND %s",
-		strings.Join(names, ", "), values, orAbort, t.quoted(), assign(b.columns, columnName, listed("restored")),
-		sqlscript.Join(conditions, " AND "), guard)
+	head = fmt.Sprintf("WITH lsnode_rows(%s) AS ", strings.Join(names, ", "))
+	return head, fmt.Sprintf(" UPDATE%s %s AS n SET %s FROM lsnode_rows AS v\n  WHERE %s AND ",
+		orAbort, t.quoted(), assign(b.columns, columnName, listed("restored")), sqlscript.Join(conditions, " AND "))
 }
 
 func literals(values []any) string {
@@ -102,5 +113,31 @@ func literals(values []any) string {
 	for i, v := range values {
 		parts[i] = sqlscript.Literal(v)
 	}
-	return "(" + strings.Join(parts, ", ") + ")"
+	return joinBetween("(", parts, ", ", ")")
+}
+
+// joinBetween returns head + strings.Join(parts, separator) + tail. It copies each part only once, because a part can hold a
+// value of many megabytes.
+func joinBetween(head string, parts []string, separator, tail string) string {
+	pieces := append(make([]string, 0, 2*len(parts)+2), head)
+	for i, part := range parts {
+		if i > 0 {
+			pieces = append(pieces, separator)
+		}
+		pieces = append(pieces, part)
+	}
+	return strings.Join(append(pieces, tail), "")
+}
+
+// sameValue reports whether two values from the driver have the same storage class and content.
+func sameValue(a, b any) bool {
+	switch a := a.(type) {
+	case []byte:
+		b, ok := b.([]byte)
+		return ok && bytes.Equal(a, b)
+	case float64: // 0.0 and -0.0 differ
+		b, ok := b.(float64)
+		return ok && math.Float64bits(a) == math.Float64bits(b)
+	}
+	return a == b
 }
