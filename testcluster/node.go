@@ -222,6 +222,9 @@ func (n *Node) Crash() {
 	n.Kill()
 }
 
+// Processes returns the PIDs of the node and its descendants, such as its guard and its SQL worker.
+func (n *Node) Processes() []int { return append(descendants(n.PID()), n.PID()) }
+
 // descendants returns the PIDs of a process's children, recursively.
 func descendants(pid int) (all []int) {
 	lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))

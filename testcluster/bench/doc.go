@@ -21,6 +21,7 @@
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
 //	proxy-sync  latency of a POST and a page with and without the proxy's confirmation
+//	proxy-post  confirmed POSTs per second with 1 and 16 clients on one and three hosts, against rqlite
 //	proxy-latency latency of Puma, gunicorn and Node.js at 70% load behind the proxy, against plain nginx
 //	read-scaling  requests per second of a Django site on three hosts, against one host (needs root)
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
@@ -30,6 +31,12 @@
 //	tenant-reads  bytes read per switchover with twenty idle tenants of 10 and of 100 MB (less with -mb)
 //	tenant-stop   time for a single voter's clean stop after a commit to each of 1,000 tenants (fewer with -tenants)
 //	sql         point reads and durable inserts against rqlite, write latency, and the cost of remote readers
+//	sql-export  CPU time of lsnode sql for a million rows in each format, against sqlite3
+//	sql-import  CPU time of lsnode sql for a dump of 200,000 statements, against sqlite3
+//	changes-export  CPU time of lsnode changes for a million rows, as text and JSON, against sqlite3
+//	backfill    CPU time of a backfill of 100,000 rows to a webhook with exclude-column, against one without
+//	nats-sink   events per second of a NATS sink over a round trip of 10 ms, plus up to 25% of jitter (needs root)
+//	commands    CPU time of lsnode health, status and sync with a node's configuration file, against curl
 //	sync        commits durable on a quorum with 1, 4 and 16 clients, against rqlite
 //	reads       reads per second on a follower, against a plain database under the same writes
 //	vanish      failover time after the primary's host is partitioned (needs root)
@@ -58,6 +65,9 @@
 //
 // If the benchmark runs as root, the parts whose names start with "tenant" run their nodes as the user nobody, who needs
 // access to -dir.
+//
+// The CPU time of a command or a backfill includes that of the nodes and their helper processes, less what they use when
+// idle. A missing, repeated or misplaced row fails the benchmark.
 //
 // The "rate" benchmark measures one sustained minute for every five rounds. A shorter -span shortens that minute.
 //

@@ -29,23 +29,46 @@ func (b *bench) proxySync(ctx context.Context) error {
 	return nil
 }
 
-// proxySyncOn starts a cluster with each setting, and measures each visit on both in interleaved rounds.
-func (b *bench) proxySyncOn(ctx context.Context, hosts int) (err error) {
-	var sites []*siteCluster
-	for i, flags := range [][]string{nil, {"--proxy-sync=false"}} {
-		c, openErr := b.cluster(fmt.Sprintf("cluster-%d-%d", hosts, i), testcluster.Options{Size: hosts, Args: flags})
-		if openErr != nil {
-			return openErr
-		}
-		defer func() { err = errors.Join(err, closeSites(c)) }()
-		starting, cancel := context.WithTimeout(ctx, runTimeout+b.AppStart)
-		defer cancel()
-		site, err := b.startSites(starting, c, siteKind{mode: "pool"})
+// syncSites holds two clusters that differ only in --proxy-sync. The first node of each is its primary.
+type syncSites struct {
+	confirmed, unconfirmed *siteCluster
+	opened                 []*testcluster.Cluster
+}
+
+// startSyncSites starts both clusters. The caller must close the result, even after an error.
+func (b *bench) startSyncSites(ctx context.Context, hosts int) (s syncSites, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*(runTimeout+b.AppStart))
+	defer cancel()
+	start := func(sync bool) (*siteCluster, error) {
+		options := testcluster.Options{Size: hosts, Args: []string{fmt.Sprint("--proxy-sync=", sync)}}
+		c, err := b.cluster(fmt.Sprintf("cluster-%d-%t", hosts, sync), options)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		sites = append(sites, site)
+		s.opened = append(s.opened, c)
+		return b.startSites(ctx, c, siteKind{mode: "pool"})
 	}
+	if s.confirmed, err = start(true); err == nil {
+		s.unconfirmed, err = start(false)
+	}
+	return s, err
+}
+
+func (s syncSites) close() (err error) {
+	for _, c := range s.opened {
+		err = errors.Join(err, closeSites(c))
+	}
+	return err
+}
+
+// proxySyncOn measures each visit with both settings in interleaved rounds.
+func (b *bench) proxySyncOn(ctx context.Context, hosts int) (err error) {
+	both, err := b.startSyncSites(ctx, hosts)
+	defer func() { err = errors.Join(err, both.close()) }()
+	if err != nil {
+		return err
+	}
+	sites := []*siteCluster{both.confirmed, both.unconfirmed}
 	for _, v := range visits {
 		latencies := make([][]float64, len(sites))
 		err := b.rounds(len(sites), func(_, i int) error {
@@ -57,7 +80,7 @@ func (b *bench) proxySyncOn(ctx context.Context, hosts int) (err error) {
 			return fmt.Errorf("%s: %w", v.name, err)
 		}
 		label := fmt.Sprintf("%s, hosts: %d", v.name, hosts)
-		b.add(medianFigure(label+", by default", "ms", latencies[0]))
+		b.add(medianFigure(label+", confirmed", "ms", latencies[0]))
 		b.add(medianFigure(label+", with --proxy-sync=false", "ms", latencies[1]))
 	}
 	return nil

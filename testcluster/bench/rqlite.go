@@ -11,22 +11,22 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// rqlite is a cluster of three rqlited processes.
+// rqlite is a cluster of rqlited processes.
 type rqlite struct {
 	url       string // base URL of the first node that accepted a write
 	nodes     []*server
 	addresses []string // HTTP address of each node
 }
 
-// startRqlite starts three nodes and returns once the cluster accepts writes.
-func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
-	addresses, err := freeAddresses(6)
+// startRqlite starts the given number of nodes, and returns once the cluster accepts writes.
+func (b *bench) startRqlite(ctx context.Context, nodes int) (*rqlite, error) {
+	addresses, err := freeAddresses(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
-	r := &rqlite{addresses: addresses[:3]}
-	for i := range 3 {
-		s, err := b.startRqlited(ctx, i, addresses)
+	r := &rqlite{addresses: addresses[:nodes]}
+	for i := range nodes {
+		s, err := b.startRqlited(ctx, i, r.addresses, addresses[nodes:])
 		if err != nil {
 			r.stop()
 			return nil, err
@@ -43,7 +43,7 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 			return nil, err
 		}
 	}
-	if err := r.findLeader(ctx, addresses[:3]); err != nil {
+	if err := r.findLeader(ctx, r.addresses); err != nil {
 		r.stop()
 		return nil, err
 	}
@@ -82,7 +82,8 @@ func readResponse(res *http.Response, err error) (text string, ok bool) {
 	return string(body), err == nil && res.StatusCode == http.StatusOK
 }
 
-func (b *bench) startRqlited(ctx context.Context, i int, addresses []string) (*server, error) {
+// startRqlited starts node i of a cluster, given the HTTP and Raft addresses of all nodes.
+func (b *bench) startRqlited(ctx context.Context, i int, httpAddresses, raftAddresses []string) (*server, error) {
 	path, err := filepath.Abs(b.Rqlited)
 	if err != nil {
 		return nil, fmt.Errorf("find rqlited: %w", err)
@@ -90,11 +91,12 @@ func (b *bench) startRqlited(ctx context.Context, i int, addresses []string) (*s
 	if err := b.noteVersion(ctx, "rqlite", path, "-version"); err != nil {
 		return nil, err
 	}
-	argv := []string{path, "-node-id", fmt.Sprint(i + 1), "-http-addr", addresses[i], "-raft-addr", addresses[3+i]}
+	argv := []string{path, "-node-id", fmt.Sprint(i + 1), "-http-addr", httpAddresses[i], "-raft-addr", raftAddresses[i]}
 	if i > 0 {
-		argv = append(argv, "-join", addresses[3])
+		argv = append(argv, "-join", raftAddresses[0])
 	}
-	return b.serve(fmt.Sprint("rqlited-", i+1), nil, append(argv, b.partPath(fmt.Sprint("rqlite-", i+1)))...)
+	name := fmt.Sprintf("%d-of-%d", i+1, len(httpAddresses))
+	return b.serve("rqlited-"+name, nil, append(argv, b.partPath("rqlite-"+name))...)
 }
 
 // freeAddresses returns n loopback addresses that are currently unused.

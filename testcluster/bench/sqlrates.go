@@ -47,7 +47,7 @@ func lsnodeSystem(c *testcluster.Cluster, token string) sqlSystem {
 func rqliteSystem(r *rqlite) sqlSystem {
 	return sqlSystem{
 		name:  "rqlite",
-		read:  httpLoad{address: r.addresses[1], path: "/db/query?level=none"},
+		read:  httpLoad{address: r.addresses[len(r.addresses)-1], path: "/db/query?level=none"},
 		write: httpLoad{address: r.addresses[0], path: "/db/execute"}, // The first node bootstraps the cluster and leads it.
 		body: func(sql string, args ...int) string {
 			values := ""
@@ -78,6 +78,9 @@ func (s sqlSystem) pointReads() httpLoad {
 	return load
 }
 
+// insertedTable creates the table of [sqlSystem.inserts].
+const insertedTable = "CREATE TABLE inserted(id INTEGER PRIMARY KEY, n INTEGER)"
+
 // inserts returns a load that inserts one row per request. Both lsnode and rqlite respond once the row is
 // durable on a quorum.
 func (s sqlSystem) inserts() httpLoad {
@@ -105,7 +108,7 @@ func (b *bench) sqlRates(ctx context.Context, lsnode sqlSystem) error {
 	if b.Rqlited == "" {
 		b.skip("point reads and durable inserts, rqlite", "no rqlited binary: pass -rqlited PATH")
 	} else {
-		other, err := b.startRqlite(ctx)
+		other, err := b.startRqlite(ctx, 3)
 		if err != nil {
 			return err
 		}
@@ -113,7 +116,7 @@ func (b *bench) sqlRates(ctx context.Context, lsnode sqlSystem) error {
 		systems = append(systems, rqliteSystem(other))
 	}
 	small := []string{
-		"CREATE TABLE inserted(id INTEGER PRIMARY KEY, n INTEGER)",
+		insertedTable,
 		"CREATE TABLE point(id INTEGER PRIMARY KEY, name TEXT, n INTEGER)",
 		fmt.Sprintf("INSERT INTO point WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < %d) "+
 			"SELECT i, 'name-' || i, i * 7 FROM c", pointRows),

@@ -48,7 +48,7 @@ func (b *bench) syncs(ctx context.Context) error {
 	if b.Rqlited == "" {
 		b.skip("writes on a majority, rqlite", "no rqlited binary: pass -rqlited PATH")
 	} else {
-		other, err := b.startRqlite(ctx)
+		other, err := b.startRqlite(ctx, 3)
 		if err != nil {
 			return err
 		}

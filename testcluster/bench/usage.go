@@ -35,15 +35,21 @@ func readUsage(pids ...int) (u usage) {
 	return u
 }
 
-// cpuTime returns the user plus system time from the content of /proc/PID/stat. It counts fields from the
-// last ")", because the process name in the second field may contain spaces and parentheses.
-func cpuTime(stat string) time.Duration {
+// cpuTime returns the user plus system time from the content of /proc/PID/stat.
+func cpuTime(stat string) time.Duration { return statTimes(stat, 11) }
+
+// childrenCPUTime is like cpuTime, for the children that the process has waited for.
+func childrenCPUTime(stat string) time.Duration { return statTimes(stat, 13) }
+
+// statTimes returns the sum of the user time at an index of /proc/PID/stat and the system time after it. It counts fields
+// from the last ")", because the process name in the second field may contain spaces and parentheses.
+func statTimes(stat string, index int) time.Duration {
 	fields := strings.Fields(stat[bytes.LastIndexByte([]byte(stat), ')')+1:])
-	if len(fields) < 13 {
+	if len(fields) < index+2 {
 		return 0
 	}
-	user, err1 := strconv.ParseInt(fields[11], 10, 64)
-	system, err2 := strconv.ParseInt(fields[12], 10, 64)
+	user, err1 := strconv.ParseInt(fields[index], 10, 64)
+	system, err2 := strconv.ParseInt(fields[index+1], 10, 64)
 	if err1 != nil || err2 != nil {
 		return 0
 	}
