@@ -65,6 +65,17 @@ type archiveFlags struct {
 	current bool
 	// installed is set if the destinations and their credentials are those of the installed service.
 	installed bool
+	// outdated is the result of [restore.Point.RequireCurrent] for the last state that "changes" or "undo" has read.
+	outdated error
+}
+
+// checkCurrent returns an error if a command's output may miss commits of an unreadable destination. Call it after
+// printing, because the output may be all that the operator can get during that outage.
+func (f *archiveFlags) checkCurrent() error {
+	if f.outdated == nil {
+		return nil
+	}
+	return fmt.Errorf("%w; the output ignores any later transactions, so retry when both are readable", f.outdated)
 }
 
 // The find method locates databases in an archive. The string argument is a URL, the name of a database in

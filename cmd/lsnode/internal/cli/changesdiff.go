@@ -26,6 +26,7 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 		return err
 	}
 	c.spool = replay.TempDir()
+	c.current = true
 	states, err := replay.NewComparison(c.spool)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (c *changesCmd) diffArchive(a *app) (err error) {
 		a.messagef("This is the net difference, which omits rows that were added and deleted in between. --each and --summary show those too.\n")
 	}
 	// After an interrupt, the deferred call closes the files, which makes the comparison fail.
-	return a.interruptible(func() error { return c.printDiff(a, states) })
+	return a.interruptible(func() error { return cmp.Or(c.printDiff(a, states), c.checkCurrent()) })
 }
 
 // period parses --from and --to as times. The zero target selects the newest state.
@@ -70,10 +71,14 @@ func (c *changesCmd) period(a *app) (from time.Time, to restore.Target, err erro
 // restoreState restores one of the compared states, and warns if the archive has no restore point for its exact time.
 func (c *changesCmd) restoreState(a *app, target restore.Target, write restoreFunc) error {
 	_, point, err := c.restoreWith(a, c.Database, target, write)
-	if err == nil && point.Plan.Inexact != nil {
+	if err != nil {
+		return err
+	}
+	c.outdated = point.RequireCurrent()
+	if point.Plan.Inexact != nil {
 		a.messagef("warning: %s\n", point.Plan.Inexact)
 	}
-	return err
+	return nil
 }
 
 // printDiff prints an event for each row or table definition that differs between the two database states. It skips

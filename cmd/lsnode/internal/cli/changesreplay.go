@@ -58,10 +58,10 @@ func (c *changesCmd) replayArchive(a *app) error {
 		timeline.Last())
 	return a.interruptible(func() error {
 		summary, err := c.play(a, player, timeline, progress)
-		if err != nil || c.Each {
-			return err
+		if err == nil && !c.Each {
+			err = c.printSummary(a, summary, undo)
 		}
-		return c.printSummary(a, summary, undo)
+		return cmp.Or(err, c.checkCurrent())
 	})
 }
 
@@ -137,6 +137,7 @@ func (f *archiveFlags) openTimeline(a *app, named string, to restore.Target) (*r
 	if err := a.warnIfUnencrypted(end.Store, end.Plan); err != nil {
 		return nil, "", err
 	}
+	f.outdated = end.RequireCurrent()
 	if end.Plan.Inexact != nil {
 		a.messagef("warning: %s\n", end.Plan.Inexact)
 	}

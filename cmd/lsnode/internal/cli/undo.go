@@ -57,7 +57,7 @@ func (c *undoCmd) Run(a *app) error {
 		return err
 	}
 	a.messagef("%s%s", result.Summary(), advice)
-	return result.Err()
+	return errors.Join(result.Err(), c.checkCurrent())
 }
 
 // applyAdvice says how to apply the SQL. A database that Litestream archives has no node that could run it.

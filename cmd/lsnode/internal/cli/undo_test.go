@@ -157,3 +157,25 @@ func TestUndoAdvisesSQLite3ForALitestreamArchive(t *testing.T) {
 		t.Errorf("exit status = %d, want 0 and an sqlite3 command: %s", got.code, got.err)
 	}
 }
+
+func TestOutputBesideAnUnreadableDestinationIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	archives := []string{"--archive", mistakenArchive(t), "--archive", "file://" + t.TempDir()} // the second is not mounted
+	const search = "changes app --table orders --from 2026-01-02T00:00:02.5Z --to "
+	for args, wantCode := range map[string]int{
+		"undo app --txid 3 --table orders":     1,
+		search + "now":                         1,
+		search + "now --each":                  1,
+		search + "now --summary":               1,
+		search + "2026-01-02T00:00:05Z":        0,
+		search + "2026-01-02T00:00:05Z --each": 0,
+	} {
+		got := call(t, nil, nil, append(strings.Fields(args), archives...)...)
+		if got.code != wantCode || strings.Contains(got.err, "may be outdated") != (wantCode == 1) {
+			t.Errorf("%s: exit status = %d, want %d: %s", args, got.code, wantCode, got.err)
+		}
+		if !strings.Contains(got.out, "orders") {
+			t.Errorf("%s: the output lacks the readable changes: %s", args, got.out)
+		}
+	}
+}
