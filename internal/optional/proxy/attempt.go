@@ -260,7 +260,7 @@ func (a *attempt) respond(resp *http.Response) error {
 	if err := t.processResponse(resp); err != nil {
 		return err
 	}
-	if t.class.mayWrite() && t.p.waiting.Load() > 0 && t.p.turns.end() {
+	if shared := t.turns(); shared != nil && t.p.waiting.Load() > 0 && shared.end() {
 		t.p.delivered.Notify()
 	}
 	if t.isRepeating() {

@@ -95,7 +95,7 @@ type delivery struct {
 // run delivers the request to an application, retrying for a limited time. It never resends a write that may
 // have arrived, and gives up if too many requests are already waiting.
 func (t *delivery) run(r *http.Request) (Outcome, error) {
-	h := hold{p: t.p}
+	h := hold{p: t.p, needsResponse: !idempotent(r.Method)}
 	defer h.release()
 	h.start(t.began)
 	for interval := time.Duration(0); ; {
@@ -123,16 +123,19 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 			return Failed, fmt.Errorf("%w: %w", errTooMany, err)
 		}
 		hookAfterOpening := h.forHook && h.isExtended() // a slow opening must not use up the time for the hook
-		if errors.Is(err, errRestarting) || errors.Is(err, errOpening) || hookAfterOpening {
+		// All held requests arrive at once after a restart, and may overflow the application's queue of connections.
+		crowdedOut := h.awaited && errors.Is(err, context.DeadlineExceeded)
+		if errors.Is(err, errRestarting) || errors.Is(err, errOpening) || hookAfterOpening || crowdedOut {
 			h.extend()
 		}
 		interval = backoff.Double(interval, minRetryInterval, maxRetryInterval)
-		if t.class.mayWrite() {
-			t.p.turns.noteRefusal(err)
+		shared := t.turns()
+		if shared != nil {
+			shared.noteRefusal(err)
 		}
 		t.p.awaitRetry(r.Context(), view, interval, h.until)
-		if t.class.mayWrite() {
-			h.awaitTurn(r.Context())
+		if shared != nil {
+			h.awaitTurn(r.Context(), shared)
 		}
 		if r.Context().Err() != nil || !h.lasts() && !h.forHook {
 			return Failed, err
@@ -148,7 +151,7 @@ func (p *Proxy) isOpening(view View) bool {
 // stopsAsPrimary reports whether the node is about to exit without having handed over. No other node can take over
 // before that exit, so holding a request would only prolong the outage.
 func (p *Proxy) stopsAsPrimary(view View) bool {
-	return p.stopping.Load() && p.isPrimary(view)
+	return p.stoppedAt.Load() != nil && p.isPrimary(view)
 }
 
 // waitsForPeer reports whether the primary holds a forwarded request itself. Normally it refuses the request, and the

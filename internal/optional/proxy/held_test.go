@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"bufio"
 	"context"
+	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -13,6 +16,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/optional/lifecycle"
+	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
+	"github.com/lsnode/lsnode/internal/sys/listener"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // countedViews counts attempts, each of which starts with a view.
@@ -91,6 +98,71 @@ func TestRestartExtendsTheHold(t *testing.T) {
 			}
 			if p.held.Load() != 0 {
 				t.Errorf("%s: the request still counts", name)
+			}
+		})
+	}
+}
+
+// A closed connection leaves open whether a POST has taken effect, whereas a load balancer repeats an idempotent request.
+func TestStoppingProxyRespondsToAHeldPost(t *testing.T) {
+	for method, wantResponse := range map[string]bool{"POST": true, "PATCH": true, "GET": false, "PUT": false} {
+		synctest.Test(t, func(t *testing.T) {
+			primary := openingPrimary(t, Rules{}, time.Minute)
+			primary.enter(lifecycle.Starting)
+			defer background.Run(func(ctx context.Context) { _ = primary.peers.Run(ctx) })()
+			p := New(Config{Cluster: &fakeNode{w: primary.w, name: "n2"}, Logger: primary.proxy.cfg.Logger,
+				Supervisor: lifecycle.Supervisor{PrimaryOnly: true}})
+			ln := listener.NewInbox()
+			stop := background.Run(func(ctx context.Context) { _ = p.Run(ctx, ln) })
+			client, accepted := net.Pipe()
+			defer client.Close()
+			ln.Offer(accepted)
+			_, err := io.WriteString(client, method+" / HTTP/1.1\r\nHost: site\r\nContent-Length: 0\r\n\r\n")
+			testenv.Must(t, err)
+			time.Sleep(time.Second)
+			var stopping sync.WaitGroup
+			defer stopping.Wait()
+			stopping.Go(stop)
+
+			response, err := http.ReadResponse(bufio.NewReader(client), nil)
+			if wantResponse && (err != nil || response.StatusCode != http.StatusServiceUnavailable) {
+				t.Errorf("%s: got %+v, %v; want status 503", method, response, err)
+			}
+			if !wantResponse && err == nil {
+				t.Errorf("%s: status %d, want a closed connection", method, response.StatusCode)
+			}
+		})
+	}
+}
+
+func TestHoldOutlastsTheBacklogAfterARestart(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		starts, accepts, want time.Duration
+		wantStatus            int
+	}{
+		"long restart":  {starts: 15 * s, accepts: 20 * s, want: 20 * s, wantStatus: 200},
+		"short restart": {starts: 7 * s, accepts: 12 * s, want: 12 * s, wantStatus: 200},
+		"hung":          {starts: 15 * s, accepts: time.Minute, want: extendedHold, wantStatus: 503},
+		"no restart":    {accepts: time.Minute, want: 10 * s, wantStatus: 503},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			primary, began := openingPrimary(t, Rules{}, 0), time.Now()
+			primary.w.epoch = 1
+			if c.starts > 0 {
+				primary.enter(lifecycle.Starting)
+				time.AfterFunc(c.starts, func() { primary.enter(lifecycle.Serving) })
+			}
+			primary.proxy.appTransport.dial = func(ctx context.Context, _ string) (net.Conn, error) {
+				if !backoff.Sleep(ctx, c.accepts-time.Since(began)) {
+					return nil, ctx.Err()
+				}
+				return dialApplication(0, 0), nil
+			}
+			response := httptest.NewRecorder()
+			primary.proxy.ServeHTTP(response, httptest.NewRequest("GET", "/", nil))
+			if held := time.Since(began); response.Code != c.wantStatus || (held-c.want).Abs() > maxRetryInterval {
+				t.Errorf("%s: status %d after %v, want %d after %v", name, response.Code, held, c.wantStatus, c.want)
 			}
 		})
 	}

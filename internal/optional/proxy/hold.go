@@ -27,6 +27,9 @@ type hold struct {
 	counted      bool // the request counts in Proxy.held
 	overLimit    bool // the request has exceeded Config.MaxHeld
 	forHook      bool // the last attempt ended with errHookPending
+	awaited      bool // the request has waited for a restart or a promotion
+	// needsResponse is set if the client cannot repeat the request unless it learns that no application has received it.
+	needsResponse bool
 }
 
 // start lets the request wait for Rules.Hold from the given time.
@@ -56,8 +59,17 @@ func (h *hold) admit() bool {
 func (h *hold) isExtended() bool { return h.until.Sub(h.since) > h.p.cfg.Rules.Hold }
 
 // extend lets the request wait a little longer for a restart or promotion that is still under way.
+//
+// A stopping proxy closes its connections soon after Rules.Hold, so a request that needs a response must fail before that.
+// Any other is better off with the closed connection: nginx then repeats it on another host, but passes on status 503.
 func (h *hold) extend() {
+	h.awaited = true
 	until := h.since.Add(min(time.Since(h.since)+restartRecheck, extendedHold))
+	if stoppedAt := h.p.stoppedAt.Load(); stoppedAt != nil && h.needsResponse {
+		if last := stoppedAt.Add(h.p.cfg.Rules.Hold); until.After(last) {
+			until = last
+		}
+	}
 	if h.p.extendsHold && until.After(h.until) {
 		h.until = until
 	}

@@ -83,3 +83,35 @@ func TestHeldWritesTakeTurnsWhileAPrimaryOpensManyDatabases(t *testing.T) {
 		})
 	}
 }
+
+func TestHeldReadsTakeTheirOwnTurnsIfOnlyThePrimaryServes(t *testing.T) {
+	const s, each = time.Second, 100
+	synctest.Test(t, func(t *testing.T) {
+		primary := openingPrimary(t, Rules{}, time.Minute) // it never accepts writes, but serves reads after 15 s
+		primary.proxy.appTransport.dial = func(context.Context, string) (net.Conn, error) { return dialApplication(0, 0), nil }
+		primary.enter(lifecycle.Starting)
+		time.AfterFunc(15*s, func() { primary.enter(lifecycle.Serving) })
+		var refusals atomic.Int64
+		primary.proxy.cfg.Supervisor.Opening = func() bool { refusals.Add(1); return true }
+		defer background.Run(func(ctx context.Context) { _ = primary.peers.Run(ctx) })()
+		p := New(Config{Cluster: &fakeNode{w: primary.w, name: "n2"}, Logger: primary.proxy.cfg.Logger,
+			Supervisor: lifecycle.Supervisor{PrimaryOnly: true, ManyDatabases: func() bool { return true }}})
+		defer p.CloseIdle()
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for range each {
+			clients.Go(func() { p.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/", nil)) })
+			clients.Go(func() {
+				response, began := httptest.NewRecorder(), time.Now()
+				p.ServeHTTP(response, httptest.NewRequest("GET", "/", nil))
+				if held := time.Since(began); response.Code != http.StatusOK || held > 15*s+s/2 {
+					t.Errorf("a read has status %d after %v, want 200 once the primary serves it", response.Code, held)
+				}
+			})
+		}
+		time.Sleep(9 * s)
+		if got, want := refusals.Load(), 2*int64(each+10*s/turnInterval); got > want {
+			t.Errorf("%d attempts, want at most %d", got, want)
+		}
+	})
+}
