@@ -148,8 +148,9 @@ func newTestNode(t *testing.T) *testNode {
 
 func (n *testNode) beginTerm(publisher *stream.Publisher) {
 	ctx, end := context.WithCancelCause(virtualtest.Context(n.t))
-	n.term = &role.Session{Ctx: ctx, End: end, Began: time.Now(), Session: &database.Session{
-		Epoch: 1, Publisher: publisher, Changed: n.Changed, Sole: n.SoleVoter, OnWrite: func() {},
+	first := role.NewFirstWrite()
+	n.term = &role.Session{Ctx: ctx, End: end, First: first, Began: time.Now(), Session: &database.Session{
+		Epoch: 1, Publisher: publisher, Changed: n.Changed, Sole: n.SoleVoter, OnWrite: first.Record,
 		Valid: func() bool { return !n.expired.Load() },
 		Fetch: func(context.Context, *database.Database) error { return database.ErrNoSource },
 		Register: func(_ context.Context, name string) error {

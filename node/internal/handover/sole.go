@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
@@ -44,13 +45,23 @@ func (s shutdown) endRequests(ctx context.Context, r *role.Session) {
 	defer sql.Wait()
 	sql.Go(func() { s.FinishSQL(draining) })
 	s.Proxies.AwaitWrites(draining, left-proxyGrace)
-
-	// A scan or a backlog can take long, so the proxies serve reads meanwhile. uploadLast reports the failures.
-	catchingUp, cancel := context.WithTimeout(ctx, s.applicationTimeLeft())
-	defer cancel()
-	_ = s.awaitScans(catchingUp, s.unscanned())
-	s.Archives().FlushEarly(catchingUp, r)
+	s.catchUp(ctx, r)
 	s.StopProxies()
+}
+
+// catchUp waits for the scans and the upload of a backlog, which can take long, while the proxies still serve reads. It
+// returns at the next commit: a read may have made it, and further ones would leave a slow store too little time for the
+// last upload. uploadLast reports the failures.
+func (s shutdown) catchUp(ctx context.Context, r *role.Session) {
+	ctx, cancel := context.WithTimeout(ctx, s.applicationTimeLeft())
+	defer cancel()
+	committed := r.First.Next().Captured
+	go func() {
+		defer cancel()
+		backoff.Until(ctx, committed)
+	}()
+	_ = s.awaitScans(ctx, s.unscanned())
+	s.Archives().FlushEarly(ctx, r)
 }
 
 // uploadLast performs a sole voter's last upload. Applications can commit during the scan that precedes capture, after

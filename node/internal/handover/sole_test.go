@@ -11,9 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/sys/background"
+	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
@@ -117,6 +120,12 @@ func TestSoleVoterStopsWithAFailingDatabase(t *testing.T) {
 			spoil(n, `rm "$0"`)
 			wantError(t, n.stop(), "waiting for a symbolic link")
 		},
+		"a database that is never opened may have commits": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.change(func(s *state.State) { s.Databases = []string{"app", "later"} })
+			wantError(t, n.stop(), "has not finished reading later")
+			n.wantArchived()
+		},
 		"a missing file has none": func(t *testing.T, n *testNode) {
 			spoil(n, `rm "$0"*`)
 			testenv.Must(t, n.stop())
@@ -169,6 +178,20 @@ func TestSoleVoterEndsRequestsBeforeItsLastUpload(t *testing.T) {
 			testenv.Must(t, n.stop())
 			n.wantArchived()
 		},
+		"a running SQL write ends before the last upload": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			finished := false
+			n.h.FinishSQL = func(context.Context) {
+				time.Sleep(time.Second)
+				n.wantWrite("app", accepted)
+				finished = true
+			}
+			testenv.Must(t, n.stop())
+			if !finished {
+				t.Error("the stop has not waited for the write")
+			}
+			n.wantArchived()
+		},
 		"uploads continue during the limited wait for an SQL write": func(t *testing.T, n *testNode) {
 			n.voters.Store(&[]string{"n1"})
 			n.h.FinishSQL = func(ctx context.Context) {
@@ -191,6 +214,28 @@ func TestSoleVoterEndsRequestsBeforeItsLastUpload(t *testing.T) {
 			n.bucket.Inject(store.Fault{Kind: store.KindPut, Delay: 2 * maxDrainTime, Times: 1})
 			n.stopProxies = n.wantArchived
 			testenv.Must(t, n.stop())
+		},
+		"reads that write do not prolong a slow upload": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			const uploadTime = 8 * time.Second // a stop has time for two uploads
+			n.bucket.Inject(store.Fault{Kind: store.KindPut, Delay: uploadTime, Times: 10})
+			commit := func() {
+				n.wantWrite("app", accepted)
+				_, err := n.Known("app").Flush(t.Context())
+				testenv.Must(t, err)
+			}
+			commit()
+			starting, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			n.h.Archives().FlushEarly(starting, n.term) // that upload continues, and lacks the next commit
+			commit()
+			n.stopProxies = background.Run(func(serving context.Context) {
+				for backoff.Sleep(serving, 3*time.Second) {
+					commit()
+				}
+			})
+			testenv.Must(t, n.stop())
+			n.wantArchived()
 		},
 		"a later commit that a sync has confirmed fails the stop": func(t *testing.T, n *testNode) {
 			wantError(t, stopWithLateCommit(n, true), "a sync has confirmed commits of app after the last upload")

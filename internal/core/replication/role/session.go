@@ -45,10 +45,10 @@ type FirstWrite struct {
 // NewFirstWrite returns a FirstWrite for a new term.
 func NewFirstWrite() *FirstWrite { return &FirstWrite{Captured: make(chan struct{})} }
 
-// Next returns a FirstWrite for the term's first commit from now on. Its callers must not overlap.
+// Next returns a FirstWrite for the term's first commit from now on.
 func (f *FirstWrite) Next() *FirstWrite {
 	if next := f.next.Load(); next == nil || next.done.Load() {
-		f.next.Store(NewFirstWrite())
+		f.next.CompareAndSwap(next, NewFirstWrite())
 	}
 	return f.next.Load()
 }
