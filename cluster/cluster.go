@@ -107,7 +107,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	}
 	c.Member = member.New(member.Config{
 		DataDir: config.DataDir, Name: config.Name, Listen: config.Listen, Advertise: config.Advertise,
-		HTTPAddr: config.HTTPAddr, Version: config.Version, Resumed: c.identity.Cluster() != "",
+		HTTPAddr: config.HTTPAddr, Version: config.Version, NeedsLog: c.identity.Cluster() != "" && !config.Nonvoter,
 		Peers: config.Peers, Resolver: config.Resolver, Timing: config.Timing, Logger: config.Logger,
 	}, c.identity.Node(), c.identity.Cluster())
 	c.presence.Node = c.Self()

@@ -25,8 +25,9 @@ import (
 
 // Config identifies a node and configures how other nodes reach it.
 type Config struct {
-	// Resumed is true if the data directory already belongs to a cluster, and so must have a Raft log.
-	Resumed bool
+	// NeedsLog is true if the data directory must have a Raft log, because it belongs to a member that can vote. No quorum
+	// counts on a read replica's log, and the leader sends it again.
+	NeedsLog bool
 
 	DataDir string
 	Name    string
@@ -123,7 +124,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	AnswerAtLeader(m, methodPropose, m.propose)
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),
-		Member:    m.config.Resumed,
+		NeedsLog:  m.config.NeedsLog,
 		Mux:       m.Mux,
 		Advertise: m.address.Initial,
 		Resolve:   m.resolve,

@@ -61,8 +61,8 @@ type Machine interface {
 
 // Config configures [Open]. Dir, Mux and Machine are required.
 type Config struct {
-	// Member is true if the node already belongs to a cluster. Its log must then exist.
-	Member bool
+	// NeedsLog makes an empty or missing log an error.
+	NeedsLog bool
 	// Dir is the directory for the log and snapshots. It is created if necessary and must not be shared with
 	// other nodes.
 	Dir string

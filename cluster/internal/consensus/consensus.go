@@ -65,7 +65,7 @@ func Open(config Config) (_ *Consensus, err error) {
 		leaderCh:     make(chan bool),
 		observations: make(chan raft.Observation, 16),
 	}
-	if c.store, err = openStore(config.Dir, config.Member); err != nil {
+	if c.store, err = openStore(config.Dir, config.NeedsLog); err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
 	c.resident = &residentLog{LogStore: c.store, path: filepath.Join(config.Dir, logFile)}

@@ -42,15 +42,15 @@ func catchDamage(path string, read func() error) (err error) {
 // checkFile returns an error if the file at path is not an intact bbolt database. Opening such a file for writing would
 // panic in a goroutine of bbolt, where no caller can recover.
 //
-// The file may be empty or missing unless the node is a member. A member that started with a new log would forget the
+// The file may be empty or missing unless needsLog is set. A voter that started with a new log would forget the
 // entries that it has acknowledged.
-func checkFile(path string, member bool) error {
+func checkFile(path string, needsLog bool) error {
 	info, err := os.Stat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err != nil || info.Size() == 0 {
-		if member {
+		if needsLog {
 			return damaged(path, "it is empty or missing, although this node belongs to a cluster")
 		}
 		return nil

@@ -22,11 +22,11 @@ const logFile = "raft.db"
 // processes away from that file.
 const lockTimeout = 5 * time.Second
 
-// openStore checks and opens the Raft log in dir. It creates the log, unless the node is already a member of a cluster.
-func openStore(dir string, member bool) (store *raftboltdb.BoltStore, err error) {
+// openStore checks and opens the Raft log in dir. It creates the log, unless needsLog is set.
+func openStore(dir string, needsLog bool) (store *raftboltdb.BoltStore, err error) {
 	path := filepath.Join(dir, logFile)
 	err = catchDamage(path, func() (err error) {
-		if err := checkFile(path, member); err != nil {
+		if err := checkFile(path, needsLog); err != nil {
 			return err
 		}
 		// Rebuild the free list at startup instead of writing it with every commit.
@@ -36,7 +36,7 @@ func openStore(dir string, member bool) (store *raftboltdb.BoltStore, err error)
 		}
 		return checkEntries(dir, path, store)
 	})
-	if err == nil && !member { // a new file must be durable before the node records its membership
+	if err == nil && !needsLog { // a new file must be durable before the node records its membership
 		err = durable.SyncDir(dir)
 	}
 	if err == nil {
