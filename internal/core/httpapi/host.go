@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// reverseLookupTimeout limits the search for this host's full name, which is normally in /etc/hosts.
+// reverseLookupTimeout limits the search for a loopback address's names, which are normally in /etc/hosts.
 const reverseLookupTimeout = time.Second
 
 // requireOwnHost returns a handler that protects h from DNS rebinding. A web page whose name has come to resolve to a
@@ -42,16 +42,17 @@ func (s *Server) hasToken(r *http.Request) bool {
 // hostNames holds this host's names, in the form that [hostName] returns.
 type hostNames struct {
 	known      []string
-	short      string // the system's host name without its domain, or "" if it is unknown
 	lookupAddr func(ctx context.Context, addr string) ([]string, error)
 }
 
 // newHostNames returns the system's names, and those of the given addresses.
 func newHostNames(addresses []string) hostNames {
 	system, _ := os.Hostname() // without it, the other names still work
-	n := hostNames{lookupAddr: net.DefaultResolver.LookupAddr}
-	n.short, _, _ = strings.Cut(hostName(system), ".")
-	for _, address := range append([]string{"localhost", system, n.short}, addresses...) {
+	// The C library would return only the first of an address's names.
+	resolver := &net.Resolver{PreferGo: true}
+	n := hostNames{lookupAddr: resolver.LookupAddr}
+	short, _, _ := strings.Cut(hostName(system), ".")
+	for _, address := range append([]string{"localhost", system, short}, addresses...) {
 		n.known = append(n.known, hostName(address))
 	}
 	return n
@@ -63,11 +64,8 @@ func (n hostNames) accept(ctx context.Context, name string, local net.IP) bool {
 	if _, err := netip.ParseAddr(name); err == nil || name == "" || slices.Contains(n.known, name) {
 		return true
 	}
-	if !strings.HasPrefix(name, n.short+".") {
-		return false
-	}
-	// Debian gives a host's full name a loopback address. Anyone's domain can have a host with the same short name, but only
-	// this host's resolver names that address.
+	// /etc/hosts gives a loopback address further names, such as localhost.localdomain or the host's full name. Anyone's
+	// domain can lead to that address, but only this host's resolver names it.
 	ctx, cancel := context.WithTimeout(ctx, reverseLookupTimeout)
 	defer cancel()
 	names, _ := n.lookupAddr(ctx, local.String()) // a failure proves no name

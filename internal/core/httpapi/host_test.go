@@ -31,8 +31,9 @@ func TestLoopbackRequestMustNameThisHostOrHaveAToken(t *testing.T) {
 	system, err := os.Hostname()
 	testenv.Must(t, err)
 	s.names = newHostNames([]string{"Alias:7480", ""})
-	s.names.short = "web1"
-	s.names.lookupAddr = func(context.Context, string) ([]string, error) { return []string{"web1.example.org."}, nil }
+	s.names.lookupAddr = func(context.Context, string) ([]string, error) {
+		return []string{"web1.example.org.", "localhost.localdomain."}, nil
+	}
 	for _, tt := range []struct {
 		name, local, host, token string
 		tls                      bool
@@ -43,6 +44,7 @@ func TestLoopbackRequestMustNameThisHostOrHaveAToken(t *testing.T) {
 		{name: "localhost", local: "127.0.0.1", host: "LocalHost.:8000", want: 200},
 		{name: "system's name", local: "127.0.1.1", host: system, want: 200},
 		{name: "full name", local: "127.0.1.1", host: "web1.example.org:7480", want: 200},
+		{name: "further name of the address", local: "127.0.0.1", host: "localhost.localdomain", want: 200},
 		{name: "configured name", local: "127.0.0.1", host: "alias", want: 200},
 		{name: "no name", local: "127.0.0.1", want: 200},
 		{name: "other name", local: "127.0.0.1", host: "elsewhere.example:7480", want: 401},
