@@ -43,12 +43,16 @@ type Command struct {
 // shell does not forward it, so the children of a signaled shell get it too, unless they have left the group. That includes a
 // shell to which a launcher such as sudo forwards the signal.
 //
-// The launchers su and runuser would kill their child two seconds after SIGTERM, so that child gets the signal instead.
+// The launchers su and runuser would kill their child two seconds after SIGTERM, so that child gets the signal instead. If they
+// have given a server its own process group, that whole group gets it.
 //
 // Any other process gets SIGTERM when its parent has exited, because a process manager stops its children in its own way,
 // and a cleanup may run further commands. A server's orphans and a worker's daemons also wait for the first process, which
 // may need them. The helpers that a worker's last job starts in the background wait for the worker's original processes.
 // Shortly before a worker is killed, all its remaining processes get SIGTERM, in case a launcher has not forwarded it.
+//
+// A worker's log writer, such as tee, gets no SIGTERM, because the running job would fail at its next output. The first process
+// always gets it, because the other processes wait for that one.
 type Stopper struct {
 	command Command
 
@@ -136,15 +140,32 @@ func (s *Stopper) terminateGroup(group Table) {
 	}
 }
 
+// terminateGroupOf sends SIGTERM to the members of the process group that the given process leads, if it leads one.
+func (s *Stopper) terminateGroupOf(leader int) {
+	for _, pid := range s.members.oldestFirst() {
+		if s.members[pid].Group == leader {
+			s.terminate(pid)
+		}
+	}
+}
+
 func (s *Stopper) isTerminated(pid int) bool {
 	earlier, ok := s.terminated[pid]
 	return ok && earlier.start == s.members[pid].start
 }
 
-// terminate sends SIGTERM to one process, unless it has got one. In a worker, it continues with the children to which that
+// needsSignal reports whether a member has yet to get SIGTERM.
+func (s *Stopper) needsSignal(pid int) bool {
+	if s.isTerminated(pid) {
+		return false
+	}
+	return !s.command.Worker || pid == s.command.First || !isLogWriter(pid)
+}
+
+// terminate sends SIGTERM to one process, if it needs one. In a worker, it continues with the children to which that
 // process cannot be expected to forward the signal.
 func (s *Stopper) terminate(pid int) {
-	if s.isTerminated(pid) {
+	if !s.needsSignal(pid) {
 		return
 	}
 	if recipient := s.recipient(pid); recipient != pid {
@@ -153,6 +174,9 @@ func (s *Stopper) terminate(pid int) {
 			s.terminated[launcher] = s.members[launcher] // it would forward a second signal
 		}
 		s.terminate(recipient)
+		if !s.command.Worker {
+			s.terminateGroupOf(recipient)
+		}
 		return
 	}
 	var stranded []int
@@ -253,7 +277,7 @@ func (s *Stopper) Step(killAt time.Time) (over bool) {
 	for pid, p := range s.members {
 		awaitsFirst := firstRuns && s.daemons[pid].Runs()
 		helpsJob := finishesJob && !s.isOriginal(pid)
-		if s.isOrphan(p) && !awaitsFirst && !helpsJob && !s.isTerminated(pid) {
+		if s.isOrphan(p) && !awaitsFirst && !helpsJob && s.needsSignal(pid) {
 			if s.command.OnOrphan != nil {
 				s.command.OnOrphan(pid, p)
 			}
@@ -272,10 +296,10 @@ func (s *Stopper) isOriginal(pid int) bool {
 	return ok && earlier.start == s.members[pid].start
 }
 
-// finishesJob reports whether one of a worker's original processes, other than a daemon, is still running.
+// finishesJob reports whether one of a worker's original processes, other than a daemon or a log writer, is still running.
 func (s *Stopper) finishesJob() bool {
 	for pid := range s.members {
-		if s.isOriginal(pid) && !s.daemons[pid].Runs() {
+		if s.isOriginal(pid) && !s.daemons[pid].Runs() && !isLogWriter(pid) {
 			return s.command.Worker
 		}
 	}

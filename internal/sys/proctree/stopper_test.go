@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// The scripts of the tests. "./manager", "./sudo" and "./su" are shells under other names, and so stand for programs that are
-// no shells.
+// The scripts of the tests. "./manager", "./sudo", "./su" and "./logger" are shells under other names, and so stand for
+// programs that are no shells.
 var scripts = map[string]string{
 	// job notes each SIGTERM. It exits soon after one, or finishes when the file "finish" exists.
 	"job": `trap 'echo job-signal >>notes; stop=1' TERM; echo ready >>notes
@@ -40,7 +40,7 @@ type tree struct {
 
 func startTree(t *testing.T, worker bool, argv ...string) *tree {
 	tr := &tree{t: t, dir: t.TempDir()}
-	for _, name := range []string{"manager", "sudo", "su"} {
+	for _, name := range []string{"manager", "sudo", "su", "logger"} {
 		testenv.Must(t, os.Symlink("/bin/sh", filepath.Join(tr.dir, name)))
 	}
 	for name, text := range scripts {
@@ -117,6 +117,45 @@ func TestSuGetsNoSignal(t *testing.T) {
 		if got, want := tr.notes(), "job-signal ready"; got != want {
 			t.Errorf("worker %t: the processes noted %q, want %q", worker, got, want)
 		}
+	}
+}
+
+// "su -c" starts a session. A script with a trap neither exits nor forwards the signal while its server runs.
+func TestServerInSessionOfSuGetsSIGTERMAsAGroup(t *testing.T) {
+	testenv.Tool(t, "setsid")
+	tr := startTree(t, false, "./su", "impatient", "setsid", "sh", "-c", "trap : TERM; ./manager job; true")
+	tr.Terminate()
+	tr.finish(time.Time{})
+	if got, want := tr.notes(), "job-signal ready"; got != want {
+		t.Errorf("the processes noted %q, want %q", got, want)
+	}
+}
+
+func TestWorkersLogWriterReceivesTheLastOutput(t *testing.T) {
+	// The helper inherits the pipe, so tee exits only after the helper has got SIGTERM.
+	const worker = `trap 'stop=1' TERM; echo ready; until [ "$stop" ]; do sleep 0.01; done
+		(trap - TERM; echo last-line; exec sleep 1000) & until grep -q last-line notes; do sleep 0.01; done`
+	tr := startTree(t, true, "sh", "-c", `./manager -c "$0" | tee notes`, worker)
+	tr.Terminate()
+	tr.finish(time.Time{})
+	if got, want := tr.notes(), "last-line ready"; got != want {
+		t.Errorf("the processes noted %q, want %q", got, want)
+	}
+}
+
+func TestWorkerWithTheNameOfALogWriterGetsSIGTERM(t *testing.T) {
+	for name, argv := range map[string][]string{
+		"below a shell":             {"sh", "-c", "./logger job; true"},
+		"first process with a pipe": {"sh", "-c", "mkfifo input; exec ./logger job <>input"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tr := startTree(t, true, argv...)
+			tr.Terminate()
+			tr.finish(time.Time{})
+			if got, want := tr.notes(), "job-signal ready"; got != want {
+				t.Errorf("the processes noted %q, want %q", got, want)
+			}
+		})
 	}
 }
 
