@@ -154,3 +154,15 @@ func TestWorkerStopTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestDeployGivesAJobTheLongDefaultOnlyWhileTheApplicationServes(t *testing.T) {
+	t.Parallel()
+	f := newRestartFixture(t, withWorker)
+	if got, want := f.jobTimeInDeploy(), f.Config.LongStopTimeout(); got != want {
+		t.Errorf("beside a healthy application, a job gets %s, want %s", got, want)
+	}
+	testenv.Must(t, f.child.Halt(t.Context()))
+	if got, want := f.jobTimeInDeploy(), f.Config.StopTimeout(); got != want {
+		t.Errorf("while the site is down, a job gets %s, want %s", got, want)
+	}
+}

@@ -35,10 +35,22 @@ var (
 // and the job worker, which may be nil. No deploy interrupts another, because a migration looks like a process that hangs.
 func RestartRefusal(application, worker *api.Application) error {
 	advice := "wait for that to finish"
-	if p := cmp.Or(application, worker); p != nil && p.PID != 0 {
-		advice = fmt.Sprintf(`wait if it may be migrating; only if it hangs, end its process with "kill %d" on that host, and deploy again`, p.PID)
+	if pid := awaitedProcess(application, worker); pid != 0 {
+		advice = fmt.Sprintf(`wait if it may be migrating; only if it hangs, end its process with "kill %d" on that host, and deploy again`, pid)
 	}
 	return errors.New("the application is already being restarted; " + advice)
+}
+
+// awaitedProcess returns the ID of the process that keeps a deploy from ending, or 0. That is never a healthy application,
+// such as the previous release, which serves while the deploy waits for the last job.
+func awaitedProcess(application, worker *api.Application) int {
+	switch {
+	case application != nil && application.Error != "":
+		return application.PID
+	case worker != nil:
+		return worker.PID
+	}
+	return 0
 }
 
 // programOf returns the application command that cfg describes. env holds the variables from the
@@ -123,7 +135,7 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 	a.Shared.Events.Add(events.Event{Type: events.Deploy, Change: events.ChangeBegun, Reason: cfg.ExecDir})
 	defer func() { a.Shared.Events.Add(deployEvent(result)) }()
 	// The old job worker must not run during the new release's migrations. Stop it while requests are still served.
-	err = a.stopWorker(ctx, a.Config.LongStopTimeout(), func(f *workerFacts) { f.deploying = true })
+	err = a.stopWorker(ctx, a.jobTimeInDeploy(), func(f *workerFacts) { f.deploying = true })
 	defer a.updateWorker(func(f *workerFacts) { f.deploying = false })
 	if err != nil {
 		return rollout.Result{Error: err.Error()}
@@ -137,6 +149,15 @@ func (a *Supervisor) Restart(req rollout.Restart, interrupted func() error) (res
 		}
 	}
 	return result
+}
+
+// jobTimeInDeploy returns the job worker's grace period in a deploy. The long default applies only while the application
+// serves, because it would otherwise prolong the outage that the deploy may repair.
+func (a *Supervisor) jobTimeInDeploy() time.Duration {
+	if a.child != nil && !a.isHealthy() {
+		return a.Config.StopTimeout()
+	}
+	return a.Config.LongStopTimeout()
 }
 
 // runsFailedRelease reports whether the job worker or the application fails, given a current [Supervisor.recordBaseline].

@@ -95,6 +95,9 @@ func TestRestartWaitsForHealth(t *testing.T) {
 	if result := f.restart(time.Minute, never); result.Error != "" || f.drained() {
 		t.Errorf("%+v, drained %t", result, f.drained())
 	}
+	if s, _ := f.child.State(); s.Trial {
+		t.Error("the restart has succeeded before the release has stayed up for settleTime")
+	}
 }
 
 func TestRestartReportsFailure(t *testing.T) {
@@ -350,5 +353,23 @@ func TestRestartRefusesToInterruptAnother(t *testing.T) {
 	f.status.Store(http.StatusOK)
 	if r := f.restart(time.Minute, never); r.Error != "" {
 		t.Errorf("a restart after the advised kill fails: %+v", r)
+	}
+}
+
+func TestRefusalNamesOnlyTheProcessThatTheDeployAwaits(t *testing.T) {
+	healthy, migrating := &api.Application{PID: 11}, &api.Application{PID: 12, Error: errInOnce.Error()}
+	stopping, starting := &api.Application{}, &api.Application{PID: 13}
+	for name, c := range map[string]struct {
+		application, worker *api.Application
+		want                string
+	}{
+		"the last job runs":        {healthy, stopping, "wait for that to finish"},
+		"the application migrates": {migrating, stopping, "kill 12"},
+		"the job worker starts":    {healthy, starting, "kill 13"},
+		"there is only a worker":   {nil, starting, "kill 13"},
+	} {
+		if err := RestartRefusal(c.application, c.worker); !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", name, err, c.want)
+		}
 	}
 }

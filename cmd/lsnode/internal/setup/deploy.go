@@ -25,6 +25,13 @@ const targetTimeout = 10 * time.Second
 var errDeployInterrupted = errors.New("interrupted; the node continues the deploy, but does not restore the previous release if it fails; " +
 	`when "lsnode status" no longer shows "restarting", repeat this command, or deploy the previous release`)
 
+var (
+	errRestoring = errors.New("another setup is restoring the previous release; wait for that to finish, and deploy again; " +
+		`if that release hangs too, "lsnode status" shows its process; nothing was changed`)
+	errOutdated = errors.New("another deploy has ended while this setup waited, and has changed the release; " +
+		"repeat this command if it still applies; nothing was changed")
+)
+
 // standbyAdvice ends the summary on a host that has not run the application's command, and so has no evidence that it
 // works. It is empty for a host that never becomes primary.
 func (h host) standbyAdvice(cfg node.Config, name string) string {
@@ -37,7 +44,8 @@ func (h host) standbyAdvice(cfg node.Config, name string) string {
 // findDeployTarget returns the local node's status if a restart of its application is enough to apply the plan, and the node responds
 // and knows a primary. Otherwise it returns nil. It waits for an election, which the setup of another host may have caused.
 //
-// It refuses a plan that would interrupt another deploy, whether by restarting the application or the node.
+// It refuses a plan that would interrupt another deploy, whether by restarting the application or the node. It waits briefly for
+// that deploy, but then refuses a plan whose previous release is outdated, because the way back would restore the wrong one.
 func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *api.Status, refusal error) {
 	isDeploy, restartsNode := v.isDeploy(p), v.needsRestart(p.files())
 	client, err := api.LocalClient(v.dataDir())
@@ -52,7 +60,9 @@ func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *api.Statu
 		case err != nil:
 			return nil, refusal
 		case process != nil && process.State == api.ApplicationRestarting:
-			refusal = fmt.Errorf("%w; nothing was changed", app.RestartRefusal(st.Application, st.JobWorker))
+			refusal = v.refuseSecondDeploy(st)
+		case refusal != nil && v.releasesChanged():
+			return nil, errOutdated
 		case process == nil, !isDeploy:
 			return nil, nil
 		case st.Primary != "":
@@ -64,10 +74,37 @@ func (v view) findDeployTarget(ctx context.Context, p servicePlan) (_ *api.Statu
 	}
 }
 
+// refuseSecondDeploy returns the error for a setup that finds a deploy in progress. It advises no kill while that deploy
+// restores the previous release, which is the next step after such a kill.
+func (v view) refuseSecondDeploy(st api.Status) error {
+	if now, err := Open(v.root, v.cli); err == nil && now.installed.restoresRelease() {
+		return errRestoring
+	}
+	return fmt.Errorf("%w; nothing was changed", app.RestartRefusal(st.Application, st.JobWorker))
+}
+
+// releasesChanged reports whether another setup has changed the installed or the previous release since this one read them.
+func (v view) releasesChanged() bool {
+	now, err := Open(v.root, v.cli)
+	return err != nil || now.installed.release() != v.installed.release() || now.installed.previousRelease() != v.installed.previousRelease()
+}
+
 // release is the text of the two files that determine the application.
 type release struct{ config, environment string }
 
 func (p servicePlan) release() release { return release{p.configFile.Text, p.environment} }
+
+func (in installation) release() release { return release{in.settings.text, in.environmentFile} }
+
+// previousRelease returns the release before an unfinished deploy, or else the installed one.
+func (in installation) previousRelease() release {
+	return release{cmp.Or(in.previous, in.settings.text), in.previousEnv}
+}
+
+// restoresRelease reports whether an unfinished deploy has returned to its previous release.
+func (in installation) restoresRelease() bool {
+	return in.previous != "" && in.release() == in.previousRelease()
+}
 
 // deploy applies a plan that changes only the application's settings and variables, and restores the previous ones if the
 // application does not become healthy. If no application runs on the node, as on a standby, restarted is false.

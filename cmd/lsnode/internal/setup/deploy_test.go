@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"sync/atomic"
 	"testing"
 
@@ -30,7 +31,7 @@ func TestSetupRefusesToInterruptADeploy(t *testing.T) {
 				if polls.Add(1) > 1 {
 					expire()
 				}
-				migrating := &api.Application{State: api.ApplicationRestarting, PID: 1234}
+				migrating := &api.Application{State: api.ApplicationRestarting, PID: 1234, Error: "connection refused"}
 				_ = json.NewEncoder(w).Encode(api.Status{Node: "n1", Primary: "n1", Application: migrating})
 			}))
 			defer node.Close()
@@ -55,6 +56,51 @@ func TestSetupWaitsForADeployThatIsAboutToEnd(t *testing.T) {
 	h.replaceStatuses(status(api.ApplicationRestarting), status(api.ApplicationRunning))
 	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return true, nil }
 	expectText(t, h.configure(Request{Settings: set("exec", "v2")}), "restarted the application")
+}
+
+// beginOtherDeploy stores the files of another setup's deploy from v1 to the given command. The node reports that deploy once,
+// and calls end before it reports a running application.
+func beginOtherDeploy(t *testing.T, command string, end func(*testHost)) *testHost {
+	h, dataDir := newTestHost(t), t.TempDir()
+	h.configure(Request{User: h.user, Settings: set("data-dir", dataDir, "exec", "v1")})
+	previous := h.read(ConfigFile)
+	h.configure(Request{Settings: set("exec", command)})
+	testenv.Must(t, os.WriteFile(h.open().path(servicePrevious), []byte(previous), 0o600))
+	var polls atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		application := &api.Application{State: api.ApplicationRestarting, PID: 1234, Error: "connection refused"}
+		if polls.Add(1) > 1 {
+			end(h)
+			application = &api.Application{State: api.ApplicationRunning}
+		}
+		_ = json.NewEncoder(w).Encode(api.Status{Node: "n1", Primary: "n1", Application: application})
+	}))
+	t.Cleanup(node.Close)
+	testenv.Must(t, api.WriteEndpoint(dataDir, api.Endpoint{Address: node.Listener.Addr().String()}))
+	h.cli.RestartApp = func(string, api.RestartApp) (bool, error) { return true, nil }
+	return h
+}
+
+func TestSetupAfterAnotherDeployNeedsTheCurrentPreviousRelease(t *testing.T) {
+	finish := func(h *testHost) { _ = h.open().finishDeploy() } // a failure changes the outcome
+
+	// If v3 failed, this setup would restore v1.
+	h := beginOtherDeploy(t, "v2", finish)
+	expectText(t, h.open().Configure(t.Context(), Request{Settings: set("exec", "v3")}), "another deploy has ended", "nothing was changed")
+	expectText(t, h.read(ConfigFile), "exec: v2")
+
+	h = beginOtherDeploy(t, "v1", finish)
+	expectText(t, h.configure(Request{Settings: set("exec", "v3")}), "restarted the application")
+}
+
+func TestSetupAdvisesNoKillOfARestoredRelease(t *testing.T) {
+	ctx, expire := context.WithCancel(t.Context())
+	defer expire()
+	h := beginOtherDeploy(t, "v1", func(*testHost) {
+		expire()
+		panic(http.ErrAbortHandler) // the node sends no response
+	})
+	expectText(t, h.open().Configure(ctx, Request{Settings: set("exec", "v3")}), "restoring the previous release", "!kill")
 }
 
 func TestInterruptedDeployKeepsTheReleaseThatTheNodeStarts(t *testing.T) {
