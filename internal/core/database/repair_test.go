@@ -227,7 +227,7 @@ func TestPageSizeChanges(t *testing.T) {
 	stop()
 	primary.close()
 	app.Kill()
-	dbtest.SQLite(t, primary.path, "PRAGMA journal_mode=DELETE; PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=WAL; INSERT INTO t VALUES(4)")
+	changePageSize(t, primary.path)
 	primary.open()
 	defer primary.lead(1)()
 	goal := primary.reach(5)

@@ -132,8 +132,7 @@ func resized(t *testing.T) (primary, follower *testNode) {
 	stop()
 	primary.close()
 	app.Kill()
-	dbtest.SQLite(t, primary.path,
-		"PRAGMA journal_mode=DELETE; PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=WAL; INSERT INTO t VALUES(4)")
+	changePageSize(t, primary.path)
 	primary.open()
 	primary.lead(1)
 	primary.reach(5)
@@ -251,4 +250,14 @@ func TestRemovedWALStaysOpenUntilTheQuarantineHasRoom(t *testing.T) {
 	if _, err := s.settle(line, false); !s.quarantined("77") {
 		t.Errorf("the commit is not in quarantine: %v", err)
 	}
+}
+
+// changePageSize converts a closed database to 8 KiB pages, and adds the row 4.
+//
+// Leaving WAL mode ignores the busy timeout. A process that a parallel test has just forked shares this process's locks until
+// its exec, so the first attempt can fail.
+func changePageSize(t *testing.T, path string) {
+	t.Helper()
+	testenv.Eventually(t, "the end of WAL mode", func() bool { return dbtest.TrySQLite(path, "PRAGMA journal_mode=DELETE") == "delete" })
+	dbtest.SQLite(t, path, "PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=WAL; INSERT INTO t VALUES(4)")
 }

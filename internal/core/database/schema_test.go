@@ -49,7 +49,7 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	stop()
 	primary.close()
 	app.Kill()
-	dbtest.SQLite(t, primary.path, "PRAGMA journal_mode=delete; PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=wal; INSERT INTO t VALUES(4)")
+	changePageSize(t, primary.path)
 	primary.open()
 	defer primary.lead(1)()
 	follower.follow(primary, 1, timelineOf(), primary.reach(5))
