@@ -40,8 +40,14 @@ func startWebCluster(t *testing.T, limit time.Duration, flags ...string) *webClu
 // newWebCluster creates a webCluster without starting it. Every host serves reads.
 func newWebCluster(t *testing.T, limit time.Duration, flags ...string) *webCluster {
 	t.Helper()
+	return newWebClusterWith(t, limit, testcluster.Options{Args: calm}, flags...)
+}
+
+// newWebClusterWith is like newWebCluster with the given options.
+func newWebClusterWith(t *testing.T, limit time.Duration, options testcluster.Options, flags ...string) *webCluster {
+	t.Helper()
 	w := &webCluster{
-		world: newWorld(t, limit, testcluster.Options{Args: calm}), fronts: map[*testcluster.Node]string{},
+		world: newWorld(t, limit, options), fronts: map[*testcluster.Node]string{},
 		targets: map[*testcluster.Node]string{}, apps: map[*testcluster.Node]*app.Child{},
 	}
 	free, err := ports.Free(2 * len(w.Nodes))

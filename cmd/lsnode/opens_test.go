@@ -63,7 +63,7 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 	for dir, files := range productSources(t) {
 		for _, file := range files {
 			for _, name := range forbiddenCalls(dir, file) {
-				t.Errorf("%s calls %s: have node/internal/database do it", dir, name)
+				t.Errorf("%s calls %s: have package dbfile do it", dir, name)
 			}
 		}
 	}

@@ -1,11 +1,15 @@
 package sqlitedb_test
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -77,6 +81,49 @@ func TestFailedFsyncIsRememberedUntilItsDataIsRewritten(t *testing.T) {
 		shell(t, db.Path(), "INSERT INTO t(v) VALUES(2)")
 		if err := db.Sync(t.Context()); (err != nil) != mainFails {
 			t.Errorf("the main file's fsync failed: %t, but Sync returns %v", mainFails, err)
+		}
+	}
+}
+
+// A WAL restart publishes its header before it resets the count of checkpointed frames. If a sync recorded the new salt with
+// the old count, a later checkpoint of the same length would look like none.
+func TestSyncDuringAWALRestartDoesNotHideALaterCheckpoint(t *testing.T) {
+	durabletest.CheckFsyncs(t, func(dir string) func() error {
+		path := filepath.Join(dir, "db")
+		shell(t, path, "pragma journal_mode=wal", "create table t(v)")
+		db := open(t, path)
+		shell(t, path, "insert into t values(1)")
+		setBackfill(t, path, 2)
+		durable, err := db.SyncSince(t.Context(), sqlitedb.Checkpointed{})
+		testenv.Must(t, err)
+		setBackfill(t, path, 0)
+		shell(t, path, "pragma synchronous=off", "insert into t values(2)", "pragma wal_checkpoint(PASSIVE)")
+		if frames := db.Index().Backfill(); frames != 2 {
+			t.Fatalf("the checkpoint has copied %d frames, want 2", frames)
+		}
+		return func() error { _, err := db.SyncSince(t.Context(), durable); return err }
+	}, "db-wal", "db")
+}
+
+// setBackfill overwrites the wal-index's count of checkpointed frames. It uses another process, because closing the file in
+// this one would drop SQLite's locks.
+func setBackfill(t *testing.T, path string, frames uint32) {
+	t.Helper()
+	dd := exec.Command("dd", "of="+path+"-shm", "bs=4", "seek=24", "conv=notrunc")
+	dd.Stdin = bytes.NewReader(binary.NativeEndian.AppendUint32(nil, frames))
+	if out, err := dd.CombinedOutput(); err != nil {
+		t.Fatalf("dd: %v: %s", err, out)
+	}
+}
+
+// The count tells the DB's owner to compare the files with the disk, even after [sqlitedb.DB.Sync] has recovered.
+func TestEveryFailedFsyncIsCounted(t *testing.T) {
+	db := open(t, newDatabase(t))
+	defer breakSync(t, db.Wal())()
+	defer breakSync(t, db.Main())()
+	for i, sync := range []func() error{db.Files().SyncWAL, db.SyncMain} {
+		if err := sync(); err == nil || db.SyncFailures() != i+1 {
+			t.Errorf("fsync %d returns %v, and SyncFailures() = %d", i+1, err, db.SyncFailures())
 		}
 	}
 }

@@ -27,6 +27,7 @@ func TestFlagsRestoreOnlyASuccessorWithTheFailedSettings(t *testing.T) {
 		"failed release":          {v1, v2, v2, " --exec-dir /opt/v1"},
 		"restored":                {v1, v2, v1, ""},
 		"missed another deploy":   {v1, v2, in("/opt/v0", "serve"), ""},
+		"restored command":        {v2, in("/opt/v2", "crash"), v2, ""},
 		"primary has it too":      {v2, v2, v2, ""},
 		"host's own command":      {v1, v2, in("/opt/v2", "serve --port 2"), " --exec-dir /opt/v1"},
 		"only the same command":   {in("/opt/v3", "serve3"), v2, v1, ""},

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -122,5 +123,27 @@ func TestReleaseCheckForgetsErrorsAfterARecovery(t *testing.T) {
 	cfg.ExecHealth, cfg.Proxies = "", []proxy.Route{{Target: server.Listener.Addr().String()}}
 	if silent := NewReleaseCheck(t.Context(), cfg); silent.check.deploy {
 		t.Error("the default check compares with a previous release that does not respond")
+	}
+}
+
+func TestReleaseCheckJudgesAnExplicitPageWithoutAPreviousResponse(t *testing.T) {
+	var started atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !started.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(http.StatusInternalServerError)
+	}))
+	defer server.Close()
+	check := NewReleaseCheck(t.Context(), config.Config{Exec: "start", ExecHealth: server.URL, DataDir: t.TempDir()})
+	started.Store(true)
+	if err := check.Poll(t.Context()); err == nil || !check.Failing() {
+		t.Errorf("Poll() = %v, Failing() = %t; want the server error", err, check.Failing())
+	}
+
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := check.Poll(canceled); !errors.Is(err, context.Canceled) {
+		t.Errorf("Poll() = %v without a request, want %v", err, context.Canceled)
 	}
 }

@@ -29,6 +29,7 @@ func TestFailedWritesAreAProblemOnlyBeforeTheFirstCommit(t *testing.T) {
 		"accepted":                 {events: []int{500, 500, 500, accept, 500, 500, 500}, outage: true},
 		"accepted too early":       {events: []int{500, accept, 500, 500}, problem: true, outage: true},
 		"all fail after a restart": {events: []int{200, restart, 500, 404, 500, 500}, problem: true, outage: true},
+		"bad request is no proof":  {events: []int{restart, 400, 500, 500, 500}, problem: true, outage: true},
 		"scanner after a visitor":  {events: []int{restart, 200, 500, 500, 500}, notice: 3},
 		"scanner before a visitor": {events: []int{restart, 500, 500, 500, 200, 500}, notice: 4},
 		"scanner before a commit":  {events: []int{restart, 500, 500, 500, commit, 200}},
@@ -115,5 +116,14 @@ func TestFailedWritesAreAProblemAgainAfterARestoredRelease(t *testing.T) {
 				t.Errorf("%s: problem = %t, want %t", name, got, c.problem)
 			}
 		})
+	}
+}
+
+// The process may have opened its connections while the node was a follower between the two terms.
+func TestSuccessfulWriteProvesNothingForALaterTerm(t *testing.T) {
+	var w writeResults
+	w.record(4, 200, true)
+	if !w.in(4).proven || w.in(5).proven {
+		t.Errorf("proven in epoch 4: %t, in epoch 5: %t; want only the first", w.in(4).proven, w.in(5).proven)
 	}
 }

@@ -1,0 +1,218 @@
+package daemon
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/sys/virtualtest"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+// openIdleShop is like openShop, but only the test commits. The virtual clock starts well ahead of the one that timestamps
+// files: on a slow machine, a new timestamp would otherwise lie in the future, where it counts as no modification.
+func openIdleShop(t *testing.T, rules proxy.Rules, others []Config, prepare ...func(*life)) *shop {
+	time.Sleep(time.Hour)
+	s := openShop(t, rules, others, prepare...)
+	s.readOnly = true
+	return s
+}
+
+// stallCapture keeps the primary from logging further commits, until resume is called or the test ends.
+func (s *shop) stallCapture() (resume func()) {
+	resumed := make(chan struct{})
+	resume = sync.OnceFunc(func() { close(resumed) })
+	s.t.Cleanup(resume)
+	synctest.Wait()
+	n, stalled := s.primary.node(), make(chan struct{})
+	n.roles.Session().OnWrite = sync.OnceFunc(func() { close(stalled); <-resumed })
+	_, err := n.databases.Known("app").Flush(s.t.Context()) // orders that assignment before capture's next commit
+	testenv.Must(s.t, err)
+	s.exec("INSERT INTO orders VALUES('stalls capture')")
+	select {
+	case <-stalled:
+	case <-time.After(s.patience()):
+		s.fail("capture misses the commit")
+	}
+	return resume
+}
+
+// failFsync makes one fsync of the primary's WAL fail, so that later syncs of its files fail too.
+func (s *shop) failFsync() {
+	synctest.Wait()
+	d := s.primary.node().databases.Known("app")
+	defer breakFsync(s.t, d.File.Wal())()
+	if d.SyncFiles(s.t.Context()) == nil {
+		s.fail("the fsync has succeeded")
+	}
+}
+
+// commitUnsynced commits to a database as a job does, and waits until the primary has logged the commit.
+func (s *shop) commitUnsynced(name string) {
+	testenv.Must(s.t, s.execOn(s.t.Context(), s.primary.path(name), "CREATE TABLE IF NOT EXISTS job(v); INSERT INTO job VALUES(1)"))
+	_, err := s.primary.node().Committed(s.t.Context(), name)
+	testenv.Must(s.t, err)
+}
+
+// addTenant creates the database tenant, and waits until a quorum has it.
+func (s *shop) addTenant() {
+	s.want(http.StatusOK, s.sendAround(func() {
+		if s.signUp(s.primary, "tenant") == nil {
+			s.fail("cannot create the tenant")
+		}
+	}, "POST /page?takes=20ms")...)
+	s.pass(time.Second)
+}
+
+// sendAround sends requests to the primary, and calls commit while the application handles them.
+func (s *shop) sendAround(commit func(), requests ...string) (visits []*shopVisit) {
+	for _, request := range requests {
+		visits = append(visits, s.send(s.primary, request))
+	}
+	time.Sleep(10 * time.Millisecond)
+	commit()
+	return visits
+}
+
+// Each kind of trouble keeps a commit from the usual wait for a quorum. The slow read ends after the term.
+func TestIsolatedPrimaryInFurtherTroubleConfirmsNoCommit(t *testing.T) {
+	t.Parallel()
+	order := func(s *shop) { s.exec("INSERT INTO orders VALUES(1)") }
+	for name, c := range map[string]struct{ trouble, commit func(*shop) }{
+		"stalled capture": {func(s *shop) { s.stallCapture(); s.pass(time.Second) }, order},
+		"stuck database":  {func(s *shop) { s.slowImport(40 * time.Second); s.pass(15 * time.Second) }, order},
+		"new database":    {func(*shop) {}, func(s *shop) { s.signUp(s.primary, "tenant") }},
+		"file that was empty": {func(s *shop) {
+			testenv.Must(s.t, os.WriteFile(s.primary.path("tenant"), nil, 0o644))
+			s.pass(5 * time.Second)
+		}, func(s *shop) {
+			testenv.Must(s.t, s.execOn(s.t.Context(), s.primary.path("tenant"), "CREATE TABLE t(v)"))
+		}},
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			s := openIdleShop(t, proxy.Rules{}, thirdHost)
+			s.pass(time.Second)
+			c.trouble(s)
+			s.isolate()
+			s.want(http.StatusBadGateway, s.sendAround(func() { c.commit(s) },
+				"GET /page?takes=20ms", "GET /page?takes=10s", "POST /page?takes=20ms")...)
+		})
+	}
+}
+
+// The sync fails immediately, while the archive's long lease keeps the term valid.
+func TestIsolatedPrimaryConfirmsNoReadWhoseSyncFails(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, []Config{{}}, votingArchive)
+		s.pass(time.Second)
+		s.failFsync()
+		s.want(http.StatusBadGateway, s.send(s.isolate(), "GET /order"))
+	})
+}
+
+// The second request ends after the first one's flush has timed out.
+func TestWriteFailsIfItsCommitIsNotCaptured(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, nil)
+		s.pass(time.Second)
+		resume := s.stallCapture()
+		s.pass(database.RetryWindow) // otherwise the wait for that earlier commit fails the requests too
+		order := func() { s.exec("INSERT INTO orders VALUES(1)") }
+		s.want(http.StatusBadGateway, s.sendAround(order, "POST /page?takes=20ms", "POST /page?takes=10s")...)
+		resume()
+		s.want(http.StatusOK, s.send(s.primary, "POST /order"))
+	})
+}
+
+// The first attempt's sync leaves its commit on the primary's disk, which suffices only without --proxy-sync.
+func TestStrictProxyConfirmsNoRetryWithOneCopy(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{Sync: true}, aWitness)
+		s.hosts[1].crash(true)
+		s.pass(5 * time.Second)
+		s.want(http.StatusBadGateway, s.send(s.primary, "POST /order"))
+		s.want(http.StatusBadGateway, s.send(s.primary, "POST /page"))
+	})
+}
+
+// Only a missing host lets one copy suffice. A follower that is present but stalled does not.
+func TestRetryFailsWhileItsFirstAttemptLacksAQuorum(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, aWitness)
+		t.Cleanup(s.hosts[1].node().databases.Known("app").LockContent())
+		s.exec("INSERT INTO orders VALUES('the follower logs this commit, and then blocks')")
+		s.pass(time.Second)
+		order := s.send(s.primary, "POST /order")
+		s.pass(time.Second)
+		s.want(http.StatusBadGateway, order, s.send(s.primary, "POST /page"))
+	})
+}
+
+// If one copy suffices, a request that may have read an earlier commit still waits for that copy's fsync.
+func TestRetryFsyncsTheOnlyCopyOfItsFirstAttempt(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, aWitness)
+		s.hosts[1].crash(true)
+		s.pass(5 * time.Second)
+		s.commitUnsynced("app")
+		retry, log := s.send(s.primary, "POST /page"), s.primary.node().shared.TXLog
+		<-retry.done
+		if durable, last := log.Durable("app"), log.Last("app"); durable != last {
+			s.fail("the log is durable up to %s, want %s", durable, last)
+		}
+		s.want(http.StatusOK, retry)
+	})
+}
+
+// A sole voter restarts from its database files, so a commit that is durable only in its log is not confirmed.
+func TestSoleVoterConfirmsNoRetryAfterAFailedFsync(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, nil)
+		s.pass(time.Second)
+		s.commitUnsynced("app")
+		s.failFsync()
+		s.pass(2 * time.Second) // the log's periodic fsync covers the commit
+		s.want(http.StatusBadGateway, s.send(s.primary, "POST /page"))
+	})
+}
+
+func TestWriteToTwoDatabasesFailsIfOneCannotBeSynced(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, nil)
+		s.addTenant()
+		commit := func() { s.commitUnsynced("app"); s.commitUnsynced("tenant") }
+		s.pass(database.RetryWindow) // otherwise the wait for an earlier commit may fail the request too
+		s.failFsync()
+		s.want(http.StatusBadGateway, s.sendAround(commit, "POST /page?takes=1s")...)
+	})
+}
+
+// A sync may fail for a tenant that is gone, but that excuses no commit that the cluster still needs.
+func TestTenantThatWasDeletedOrRemovedStillNeedsAQuorum(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ before, after func(*shop) }{
+		"the name of a deleted tenant": {before: func(s *shop) {
+			var err error
+			s.await("the deletion", s.background(func(ctx context.Context) { _, err = s.primary.node().registrar.Delete(ctx, "tenant") }))
+			testenv.Must(s.t, err)
+			s.addTenant()
+		}, after: func(*shop) {}},
+		"removed after the commit": {before: func(*shop) {}, after: func(s *shop) {
+			testenv.Must(s.t, os.Remove(s.primary.path("tenant")))
+		}},
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			s := openIdleShop(t, proxy.Rules{Sync: true}, aWitness)
+			s.addTenant()
+			c.before(s)
+			s.hosts[1].crash(true)
+			s.want(http.StatusBadGateway, s.sendAround(func() { s.commitUnsynced("tenant"); c.after(s) }, "POST /page?takes=1s")...)
+		})
+	}
+}
