@@ -154,6 +154,7 @@ func TestProxyWithTenants(t *testing.T) {
 		w.subtest("a signup outlasts a host that hangs", signupWithHungHost)
 		w.subtest("one request syncs several tenants", severalTenantsInOneRequest)
 		w.subtest("a quiet tenant is not visited", quietTenants)
+		w.subtest("a tenant in mid-commit stays nominated", committingTenant)
 		w.subtest("trouble affects only its tenant", troubledTenants)
 		w.subtest("an import fails no other write", tenantImports)
 		w.subtest("a failed signup frees its name", failedSignups)
@@ -263,6 +264,25 @@ func quietTenants(t *testing.T, w *trio) {
 		})
 		b.want(primary, http.MethodPost, "quiet", http.StatusOK, rows+1)
 		w.wantOnMajority(primary, "quiet--app")
+	}
+}
+
+// A commit raises its file event before it becomes visible. If another request's sync withdrew the nomination in between,
+// the sync of the commit's own request would overlook the database.
+func committingTenant(t *testing.T, w *trio) {
+	primary, b := w.primary(), newTenantBrowser(t)
+	b.want(primary, http.MethodPut, "committing", http.StatusOK, 1)
+	db, err := sql.Open("sqlite3", "file:"+filepath.Join(primary.path, "committing", "app.db")+"?_busy_timeout=20000&_txlock=immediate")
+	testenv.Must(t, err)
+	defer db.Close()
+	tx, err := db.Begin()
+	testenv.Must(t, err)
+	defer tx.Rollback()
+	nominees := &primary.node.Load().shared.Nominees
+	nominees.Add("committing--app") // as that event does
+	b.want(primary, http.MethodPut, "neighbor", http.StatusOK, 1)
+	if nominees.Ticket("committing--app") == 0 {
+		t.Error("a sync withdrew the nomination of a database whose write lock is held")
 	}
 }
 
