@@ -20,7 +20,7 @@ func IsControl(r rune) bool {
 // Line returns text as one line. It replaces tabs with spaces, other control characters with question marks, and
 // invalid UTF-8 with U+FFFD.
 func Line(text string) string {
-	if isPrintableASCII(text) {
+	if IsPrintableASCII(text) {
 		return text
 	}
 	return strings.Map(func(r rune) rune {
@@ -34,7 +34,8 @@ func Line(text string) string {
 	}, text)
 }
 
-func isPrintableASCII(text string) bool {
+// IsPrintableASCII reports whether text has only ASCII characters that are not controls. [Line] leaves such a text unchanged.
+func IsPrintableASCII[Text string | []byte](text Text) bool {
 	for i := range len(text) {
 		if text[i] < ' ' || text[i] > '~' {
 			return false

@@ -104,14 +104,10 @@ func appendCell(b []byte, v value) []byte {
 	v.data = v.data[:min(len(v.data), (maxCell+1)*utf8.UTFMax)] // The rest cannot be shown.
 	start := len(b)
 	b = v.append(b)
-	if text := b[start:]; len(text) > maxCell || !isPrintableASCII(text) {
+	if text := b[start:]; len(text) > maxCell || !termtext.IsPrintableASCII(text) {
 		return append(b[:start], printable(truncate(string(text), maxCell))...)
 	}
 	return b
-}
-
-func isPrintableASCII(text []byte) bool {
-	return !slices.ContainsFunc(text, func(c byte) bool { return c < ' ' || c > '~' })
 }
 
 func (t *tableEncoder) writeLine(cells []tableCell) {
