@@ -207,20 +207,7 @@ type Member struct {
 
 // Members reads an object or null, and returns its members in order. The result is nil only after null or an error.
 // During a [Walk], the values refer to its data; those of a stream are copies.
-func (r *Reader) Members() (all []Member) {
-	if r.Peek() == '{' {
-		all = make([]Member, 0, 8)
-	}
-	for name := range r.Object() {
-		m := Member{Name: string(name)}
-		m.Value = r.retain(r.Raw())
-		all = append(all, m)
-	}
-	if r.err != nil {
-		return nil
-	}
-	return all
-}
+func (r *Reader) Members() []Member { return r.MembersLike(nil) }
 
 // retain returns the value that was just read in a form that stays valid.
 func (r *Reader) retain(value []byte) []byte {

@@ -3,10 +3,12 @@ package jsonwalk
 // MembersLike is like [Reader.Members], but overwrites an earlier result. It allocates nothing if the names are the
 // same, as they are in a series of rows.
 func (r *Reader) MembersLike(earlier []Member) []Member {
-	if earlier == nil || r.Peek() != '{' {
-		return r.Members()
+	var all []Member
+	if r.Peek() == '{' {
+		if all = earlier[:0]; all == nil {
+			all = make([]Member, 0, 8)
+		}
 	}
-	all := earlier[:0]
 	for name := range r.Object() {
 		var m Member
 		if i := len(all); i < len(earlier) && earlier[i].Name == string(name) {
