@@ -15,15 +15,21 @@ class FinishJob
 
 class HttpKernel extends Foundation\Http\Kernel
 {
-    protected $middleware = [
+    protected $middlewareGroups = ['web' => [
         Illuminate\Cookie\Middleware\EncryptCookies::class,
         Illuminate\Cookie\Middleware\AddQueuedCookiesToResponse::class,
         Illuminate\Session\Middleware\StartSession::class,
-    ];
+    ]];
 
     public function bootstrap()
     {
         parent::bootstrap();
+        Route::get('/up', fn () => 'up'); // As in the skeleton, it starts no session, so it works on a follower.
+        Route::middleware('web')->group(fn () => $this->pages());
+    }
+
+    private function pages()
+    {
         Route::get('/', fn () => base_path().' '.implode(' ', Schema::getColumnListing('notes')));
         Route::post('/login', fn () => session(['user' => 'alice']));
         Route::post('/articles/{name}', function ($name) {
