@@ -280,7 +280,7 @@ func committingTenant(t *testing.T, w *trio) {
 	defer tx.Rollback()
 	nominees := &primary.node.Load().shared.Nominees
 	nominees.Add("committing--app") // as that event does
-	b.want(primary, http.MethodPut, "neighbor", http.StatusOK, 1)
+	b.want(primary, http.MethodPut, "bystander", http.StatusOK, 1)
 	if nominees.Ticket("committing--app") == 0 {
 		t.Error("a sync withdrew the nomination of a database whose write lock is held")
 	}
