@@ -45,6 +45,9 @@ func openShop(t *testing.T, rules proxy.Rules, others []Config, prepare ...func(
 	if testing.Short() {
 		t.Skip("starts real nodes")
 	}
+	// The virtual clock must stay ahead of the one that timestamps files. On a slow machine, a new timestamp would
+	// otherwise lie in the future, where it counts as no modification.
+	time.Sleep(time.Hour)
 	s := &shop{life: newLife(t, time.Millisecond), client: virtualtest.HTTPClient(t)}
 	s.client.Transport.(*http.Transport).DisableKeepAlives = true // otherwise the client repeats a failed GET
 	s.base.Proxies, s.base.ProxyRules = []proxy.Route{{Listen: ":8080", Target: applicationAddress}}, rules

@@ -15,10 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// openIdleShop is like openShop, but only the test commits. The virtual clock starts well ahead of the one that timestamps
-// files: on a slow machine, a new timestamp would otherwise lie in the future, where it counts as no modification.
+// openIdleShop is like openShop, but only the test commits.
 func openIdleShop(t *testing.T, rules proxy.Rules, others []Config, prepare ...func(*life)) *shop {
-	time.Sleep(time.Hour)
 	s := openShop(t, rules, others, prepare...)
 	s.readOnly = true
 	return s
