@@ -53,8 +53,10 @@ func TestDatabaseRecreatedRepeatedly(t *testing.T) {
 		// database open.
 		testenv.Must(t, os.Remove(path))
 		mode := []string{"delete", "wal"}[i%2]
-		if mode == "wal" { // SQLite would use the old wal-index for as long as another process holds it
-			n1.waitFor("the release of the wal-index", func() bool { return !slices.Contains(openFiles(path), path+"-shm") })
+		// SQLite would use the old wal-index for as long as another process holds it. The node releases it together with
+		// the WAL, but may keep a descriptor of it that holds no lock.
+		if mode == "wal" {
+			n1.waitFor("the release of the WAL", func() bool { return !slices.Contains(openFiles(path), path+"-wal") })
 		}
 		made := dbtest.TrySQLite(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
 		if made != mode {
