@@ -33,11 +33,12 @@ cgroups='umount -R /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup'
 # On the first boot, mask the proxies and load balancers. A test script that needs one starts it itself.
 first='[ -e /booted ] || { touch /booted; mkdir -p /var/log/journal; for one in caddy haproxy keepalived nginx; do ln -sf /dev/null /etc/systemd/system/$one.service; done; }'
 boot="$first; $away; $cgroups; mkdir -p /sys/fs/cgroup/$name-\$HOSTNAME && echo 1 >/sys/fs/cgroup/$name-\$HOSTNAME/cgroup.procs && exec unshare --cgroup sh -c '$cgroups && exec /sbin/init'"
+mkdir "$dir/backup" # the hosts share it, as a file:// archive requires
 hosts=''
 for i in 1 2 3; do
 	docker run -d ${LSNODE_TEST_DOCKER_FLAGS:-} --name $name-$i --hostname host$i --network $name --restart always --sysctl net.ipv4.ip_unprivileged_port_start=1024 \
 		--cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add SYS_BOOT --security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined \
-		--cgroupns private --tmpfs /run --tmpfs /tmp -e container=docker $name sh -c "$boot" >/dev/null
+		--cgroupns private --tmpfs /run --tmpfs /tmp -v "$dir/backup:/backup" -e container=docker $name sh -c "$boot" >/dev/null
 	docker exec -i $name-$i sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/authorized_keys' <"$dir/key.pub"
 	hosts="$hosts HOST$i=$(docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $name-$i)"
 done
