@@ -3,8 +3,8 @@
 #
 #   docker build --target lsnode --build-arg VERSION=v1.2.3 -t lsnode .
 #
-# BUILDER needs Go 1.26, a C compiler and a shell. BASE can be any image, including scratch.
-ARG BUILDER=golang:1.26-bookworm
+# BUILDER needs Go 1.27, a C compiler and a shell. BASE can be any image, including scratch.
+ARG BUILDER=golang:1.27-bookworm
 ARG BASE=scratch
 
 FROM ${BUILDER} AS build

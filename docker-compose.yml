@@ -20,7 +20,7 @@ x-build: &build
   context: .
   target: lsnode
   args:
-    BUILDER: ${LSNODE_BUILDER:-golang:1.26-bookworm}
+    BUILDER: ${LSNODE_BUILDER:-golang:1.27-bookworm}
     BASE: ${LSNODE_BASE:-scratch}
 
 x-node: &node

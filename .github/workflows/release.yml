@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26.x" # the latest patch release, which the checks have scanned
+          go-version: "1.27.x" # the latest patch release, which the checks have scanned
           check-latest: true
       - name: Install the compilers
         run: sudo apt-get update && sudo apt-get install -y gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross

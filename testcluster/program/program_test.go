@@ -18,7 +18,7 @@ func module(t *testing.T, word string) string {
 		t.Skip("builds binaries")
 	}
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, "go.mod"), "module example.com/said\n\ngo 1.26\n")
+	write(t, filepath.Join(dir, "go.mod"), "module example.com/said\n\ngo 1.27\n")
 	write(t, filepath.Join(dir, "say", "word.txt"), word)
 	write(t, filepath.Join(dir, "say", "main.go"), `package main
 

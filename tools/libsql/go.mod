@@ -2,7 +2,7 @@
 // inherit its dependencies.
 module github.com/lsnode/lsnode/tools/libsql
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/tursodatabase/libsql-client-go v0.0.0-20260528064733-9d5d30a29a60
@@ -16,7 +16,7 @@ require (
 	github.com/coder/websocket v1.8.12 // indirect
 	github.com/jinzhu/inflection v1.0.0 // indirect
 	github.com/jinzhu/now v1.1.5 // indirect
-	github.com/mattn/go-sqlite3 v1.14.55 // indirect
-	golang.org/x/exp v0.0.0-20240325151524-a685a6edb6d8 // indirect
+	github.com/mattn/go-sqlite3 v1.14.58 // indirect
+	golang.org/x/exp v0.0.0-20261109185158-a52e3aef5920 // indirect
 	golang.org/x/text v0.45.0 // indirect
 )

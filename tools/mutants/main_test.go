@@ -49,7 +49,7 @@ func write(t *testing.T, name, content string) {
 func enterSample(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
-	write(t, "go.mod", "module sample\ngo 1.26\n")
+	write(t, "go.mod", "module sample\ngo 1.27\n")
 	write(t, "a.go", sample)
 	write(t, "a_test.go", sampleTest)
 	const script = "git init -b main && git add . && git -c user.name=test -c user.email=test@example.com commit -m sample"

@@ -17,7 +17,7 @@ runs:
     - uses: actions/setup-go@v7
       id: go
       with:
-        go-version: "1.26.x" # the latest patch release: govulncheck also checks the standard library
+        go-version: "1.27.x" # the latest patch release: govulncheck also checks the standard library
         check-latest: true
         cache: false # its single key would let only the first job save
     - uses: actions/cache@v6

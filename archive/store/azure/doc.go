@@ -15,6 +15,5 @@
 // Credentials come from the environment; see [Options.access]. The virtual machine's metadata service is
 // contacted for a token only if the environment explicitly selects it.
 //
-// The protocol is the Blob Service REST API. The SDK is pinned at 1.8.0 because later versions depend on
-// Apache Arrow for a second listing format, which adds several megabytes.
+// The protocol is the Blob Service REST API.
 package azure

@@ -3,7 +3,7 @@ package jsonwalk
 import (
 	"bytes"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // separatorPrefix starts the UTF-8 encodings of U+2028 and U+2029.

@@ -1,7 +1,7 @@
 // Package jsonwalk reads JSON in one pass and without reflection. It is for messages that have an entry per row or
 // statement, where encoding/json would take ten times as long as the query.
 //
-// Package jsontext does the parsing. Its module mirrors encoding/json/jsontext, which needs Go 1.27.
+// Package jsontext does the parsing.
 //
 // Unlike encoding/json, a [Reader] leaves the matching of names to its caller, so their case matters.
 package jsonwalk
@@ -17,7 +17,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // Reader reads a series of JSON values. It retains its first error: later calls return zero values, and loops end.

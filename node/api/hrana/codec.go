@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 
-	jsonv2 "github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 )
 
 // This file encodes and decodes messages with the successor of encoding/json, which is several times faster. Both
