@@ -150,15 +150,15 @@ func (c *ctxConn) Close() error {
 // It replaces everything between the first "://" and the last "@" with an ellipsis. If the text does not start
 // with a scheme, it replaces everything before that "@".
 func PublicURL(text string) string {
-	at := strings.LastIndex(text, "@")
-	if at < 0 {
+	login, address, found := strings.CutLast(text, "@")
+	if !found {
 		return text
 	}
-	scheme, _, ok := strings.Cut(text[:at], "://")
+	scheme, _, ok := strings.Cut(login, "://")
 	if ok && !strings.ContainsAny(scheme, ":@,") {
 		scheme += "://"
 	} else {
 		scheme = ""
 	}
-	return scheme + "…" + text[at:]
+	return scheme + "…@" + address
 }

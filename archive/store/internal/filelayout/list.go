@@ -36,8 +36,8 @@ func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, e
 	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
 	from := "."
-	if i := strings.LastIndexByte(prefix, '/'); i >= 0 {
-		from = prefix[:i]
+	if dir, _, found := strings.CutLast(prefix, "/"); found {
+		from = dir
 	}
 	if err := l.walk(from); !errors.Is(err, errStopped) {
 		return err

@@ -174,8 +174,8 @@ func (r *Registry) handleEventLocked(wd int32, mask uint32, name string) error {
 
 // companion reports whether an event is for one of the files that SQLite creates and removes all the time.
 func companion(name string, mask uint32) bool {
-	i := strings.LastIndexByte(name, '-')
-	return mask&unix.IN_ISDIR == 0 && i > 0 && config.DatabaseFile(name[:i])
+	database, _, found := strings.CutLast(name, "-")
+	return mask&unix.IN_ISDIR == 0 && found && config.DatabaseFile(database)
 }
 
 // addLocked watches a directory that a scan is about to read.
