@@ -105,6 +105,7 @@ func (u *upstream) needsOwnConn(a *attempt, r *http.Request) bool {
 func (u *upstream) sendDuplex(a *attempt, r *http.Request) (*http.Response, error) {
 	if r.Header["Expect"] != nil {
 		hideContinue(httptrace.ContextClientTrace(r.Context()))
+		hideExpectFromServer(r)
 	}
 	transport := u.duplex
 	if u.needsOwnConn(a, r) || a.once && safe(r.Method) {
@@ -172,6 +173,16 @@ func hideContinue(trace *httptrace.ClientTrace) {
 		}
 		return forward(code, header)
 	}
+}
+
+// hideExpectFromServer keeps a peer's [http.Server] from handling the Expect header, which the peer's proxy does itself.
+// Otherwise that server delays a response until the pending read of the body returns, and the client may be waiting for
+// the response. The server looks only at the first Expect header, and a Transport sends an uppercase name first.
+//
+// The request then has to close the connection. Before a refusal, the server would otherwise wait for the unsent body.
+func hideExpectFromServer(r *http.Request) {
+	r.Header["EXPECT"] = []string{""}
+	r.Close = true
 }
 
 // hideIdempotencyKeys keeps an [http.Transport] from resending a write when a reused connection breaks. The
