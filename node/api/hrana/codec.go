@@ -8,7 +8,7 @@ import (
 	jsonv2 "encoding/json/v2"
 )
 
-// This file encodes and decodes messages with the successor of encoding/json, which is several times faster. Both
+// This file encodes and decodes messages with encoding/json/v2, which is faster than encoding/json. Both
 // packages read the same field tags. Optional pointers and numbers have the tag omitzero, because the two disagree
 // about omitempty.
 
@@ -45,9 +45,15 @@ var encoding = jsonv2.JoinOptions(
 // inflate a message toward its size limit.
 func Marshal(message any) ([]byte, error) { return jsonv2.Marshal(message, encoding) }
 
+// smallMessage is the size up to which a copy from the encoder's pooled buffer costs less than a new buffer.
+const smallMessage = 4 << 10
+
 // MarshalSized is like [Marshal] for a message of at most about size bytes. A large message is then not copied
 // repeatedly while it grows.
 func MarshalSized(message any, size int) ([]byte, error) {
+	if size <= smallMessage {
+		return Marshal(message)
+	}
 	body := bytes.NewBuffer(make([]byte, 0, size+size/3)) // The encoder doubles a buffer that is four fifths full.
 	err := jsonv2.MarshalWrite(body, message, encoding)
 	return body.Bytes(), err
