@@ -56,3 +56,39 @@ func TestBranchPointIsKept(t *testing.T) {
 		})
 	}
 }
+
+// A log can start after the point where the cluster's history branched off, as on a replica that has skipped ahead. The
+// commits before that start may have survived, so they do not count as lost.
+func TestCommitsBeforeTheLogAreNotCountedAsLost(t *testing.T) {
+	for name, c := range map[string]struct {
+		logged, unlogged []int
+		want             uint64
+	}{
+		"no later commit":    {want: 1}, // an estimate
+		"logged commits":     {logged: []int{4, 5}, want: 2},
+		"an unlogged commit": {unlogged: []int{4}, want: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, app := deposed(t)
+			branch := s.at(3)
+			base, _ := s.d.TXLog.LastHeader("app")
+			base.Kind, base.Pre = walstream.KindBase, walstream.Position{}
+			testenv.Must(t, s.d.TXLog.Base(&base))
+			stop := s.lead(1)
+			for _, row := range c.logged {
+				app.Insert(row)
+				s.reach(walstream.TXID(row + 1))
+			}
+			stop()
+			s.close()
+			app.Insert(c.unlogged...)
+			s.open()
+			_, err := s.settle(timelineOf(branch), false)
+			testenv.Must(t, err)
+			if entry, _ := s.quarantineEntry(); entry.Commits() != c.want || entry.Exact {
+				t.Errorf("kept %+v, want at least %d commits", entry, c.want)
+			}
+		})
+	}
+}

@@ -38,11 +38,15 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// The logged commits may have reached other nodes, so do not count them as lost. That leaves the commits
-	// that were never logged. If there are none, report an estimate of one, because the saved copy may still
-	// hold lost data.
-	if logged > 0 && from != s.cut {
-		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
+	// If no commit is known to be lost, report an estimate of one, because the saved copy may still hold lost data.
+	fewest := uint64(1 - min(s.commits, 1))
+	switch {
+	case logged > 0 && from != s.cut:
+		// The logged commits may have reached other nodes, which leaves the commits that were never logged.
+		entry.Logged, entry.Exact = fewest, false
+	case from.IsZero() && !counted:
+		// The log starts after the cut, and the cluster may have the commits before that start.
+		entry.Logged = max(fewest, d.History.lostCommits(d.TXLog.First(d.Name), last))
 	}
 	path, err := d.Quarantine.Keep(entry, snapshot, d.File.PageSize())
 	if space.Full(err) && d.ReadReplica && s.commits == 0 && !d.replica.Record().Open {
