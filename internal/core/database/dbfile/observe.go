@@ -2,6 +2,7 @@ package dbfile
 
 import (
 	"context"
+	"errors"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database/reconcile"
@@ -9,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // samplePages is roughly how many pages to verify against their stored checksums in a spot check. A spot check
@@ -149,6 +151,10 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 		return err
 	}
 	commits, proven, err := capture.Uncaptured(ctx, d.File, place, table)
+	// A damaged WAL proves nothing, and may hold commits. A node that could become primary with such a file must fail.
+	if errors.Is(err, sqlitefile.ErrWALDiffers) && !s.Promoting {
+		commits, proven, err = 1, false, nil
+	}
 	if err != nil {
 		return err
 	}
