@@ -33,7 +33,8 @@ func (w *world) wantTableEverywhere(table string) {
 	for _, n := range w.Nodes {
 		path := n.DB(testcluster.DatabaseName)
 		testenv.Succeeds(w.t, "the table on "+n.Name, func() error { return execSQLite(path, "SELECT * FROM "+table) })
-		testenv.Must(w.t, checkIntegrity(path))
+		// The kernel can drop the cached pages that it failed to write. The node then needs a moment to repair them.
+		testenv.Succeeds(w.t, "an intact file on "+n.Name, func() error { return checkIntegrity(path) })
 	}
 }
 
