@@ -55,14 +55,14 @@ func TestComparisonWithPlainNginx(t *testing.T) {
 	}
 }
 
-// A write that outlasts nginx's timeout of 60 s gets status 504 and runs once, with or without lsnode.
+// A write that outlasts nginx's read timeout gets status 504 and runs once, with or without lsnode.
 func TestOverdueWriteRunsOnce(t *testing.T) {
 	requireBinary(t)
 	if !isolate(t, "nginx", "sqlite3") {
 		return
 	}
 	plain, proxied := startSite(t, appServer{name: "go"})
-	v := visit{kind: &visitKind{path: "/write"}, method: http.MethodPut, delay: 80 * time.Second}
+	v := visit{kind: &visitKind{path: "/write"}, method: http.MethodPut, delay: 140 * time.Second}
 	var visits sync.WaitGroup
 	for _, e := range []entrance{plain, proxied} {
 		visits.Go(func() {

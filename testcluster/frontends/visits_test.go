@@ -135,7 +135,7 @@ func (e entrance) send(v visit) error {
 		return err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(90 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(v.delay + 90*time.Second))
 	if v.kind.chunked {
 		r.ContentLength = -1
 	}
