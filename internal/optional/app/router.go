@@ -126,6 +126,10 @@ func (r *router) few() bool {
 
 // readable reports whether every proxied database has a local replica that readers can use.
 func (r *router) readable() bool {
+	// A restarted node lists no databases until Raft has replayed its log. It may serve their files once they are read-only.
+	if r.Cluster.State().Epoch == 0 && !r.Cluster.SoleVoter() && !r.Databases.HasFenced() {
+		return false
+	}
 	if !r.few() {
 		if complete, known := r.tracker.Complete(time.Now()); known {
 			return complete

@@ -37,6 +37,7 @@ type Set struct {
 	Callbacks
 
 	purgedAll atomic.Uint64 // a value of State.Deletions at which no deletion was pending
+	hasFenced atomic.Bool   // a call of Fence has succeeded
 	pending   pendingScan
 	naming    naming // used only by NameFiles
 
@@ -238,8 +239,15 @@ func (s *Set) Fence(ctx context.Context) error {
 		})
 	}
 	wg.Wait()
+	if len(errs) == 0 {
+		s.hasFenced.Store(true)
+	}
 	return errors.Join(errs...)
 }
+
+// HasFenced reports whether [Set.Fence] has succeeded since the node started. Before that, the files of a former primary
+// can still be writable.
+func (s *Set) HasFenced() bool { return s.hasFenced.Load() }
 
 // Drop closes a database that is no longer replicated, removes it from the set, and records the removal on
 // disk. Failures are only logged. No follower or primary may still be using the database.
