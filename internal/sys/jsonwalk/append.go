@@ -2,7 +2,6 @@ package jsonwalk
 
 import (
 	"bytes"
-
 	"encoding/json/jsontext"
 )
 

@@ -9,6 +9,7 @@ package jsonwalk
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -16,8 +17,6 @@ import (
 	"strconv"
 	"sync"
 	"unicode/utf8"
-
-	"encoding/json/jsontext"
 )
 
 // Reader reads a series of JSON values. It retains its first error: later calls return zero values, and loops end.

@@ -3,7 +3,6 @@ package hrana
 import (
 	"bytes"
 	"encoding/json"
-
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 )

@@ -3,6 +3,7 @@ package hrana
 import (
 	"bytes"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -10,8 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	jsonv2 "encoding/json/v2"
 
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )

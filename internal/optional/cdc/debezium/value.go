@@ -4,11 +4,10 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"math"
 	"strconv"
 	"unicode/utf8"
-
-	"encoding/json/jsontext"
 
 	"github.com/lsnode/lsnode/internal/optional/rows"
 )
