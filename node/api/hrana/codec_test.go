@@ -15,13 +15,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// simple holds requests that must not need encoding/json.
-var simple = []string{
+// singleStatements holds requests that must not need reflection.
+var singleStatements = []string{
 	`{"requests":[{"type":"execute","stmt":{"sql":"SELECT 1"}},{"type":"close"}]}`,
 	`{"baton":null,"requests":[{"type":"execute","stmt":{"sql":"SELECT ?\n \u003c \"é\\\/","args":[],"named_args":[],"want_rows":true}}]}`,
 	` { "baton" : "t.n1.x" , "requests" : [ { "stmt" : { "want_rows" : false , "sql" : "" } , "type" : "execute" } ] } `,
 	`{"requests":[{"type":"execute","stmt":{"sql":"x","args":[{"type":"integer","value":"12"},{"type":"float","value":-1.5e3},` +
 		`{"type":"null"},{"type":"blob","base64":"AA"}],"named_args":[{"name":"a","value":{"type":"text","value":"\t"}}]}}]}`,
+}
+
+// regular holds further requests that must not need encoding/json.
+var regular = []string{
 	`{"requests":[{"type":"batch","batch":{"steps":[{"condition":{"type":"and","conds":[{"type":"not","cond":{"type":"ok","step":1}}]},` +
 		`"stmt":{"sql_id":7,"replication_index":"17"}}],"replication_index":23}},{"type":"sequence","sql":"\ud83d\ude00","want_rows":true}]}`,
 	`{"requests":[null,{"type":null,"stmt":{"sql":null,"args":[null,{"value":null,"base64":null},{"value":[{"a":true}]}],"replication_index":null}}]}`,
@@ -33,19 +37,34 @@ var unusual = []string{
 	`{"requests":[{"type":"batch","batch":{"steps":[{"stmt":{"sql":"\"baton\":\"x\""}}],"replication_index":23}}],"baton":"b"}`,
 	`{"requests":[{"type":"execute","stmt":{"args":[{"type":"float","value":1e999},{"type":"integer","value":3}]}}]}`,
 	`{"requests":[{"type":"execute","stmt":{"SQL":"a","ſql":"b","namedargs":1,"sql_id":-0}}],"unknown":[{}]}`,
+	`{"requests":[{"type":"execute","stmt":{"sql":"a"},"stmt":null}],"baton":"b","baton":null}`,
+	`{"requests":[{"type":"execute","stmt":{"sql":"a"},"stmt":{"want_rows":false}}]}`,
+	`{"requests":[{"type":"execute","stmt":{"sql":"a"}}],"requests":[{"type":"close"}]}`,
+	`{"requests":[{"stmt":{"args":null}}]}`,
+	`{"requests":[{"stmt":{"want_rows":null}}]}`,
+	`{"requests":[{"stmt":null}]}`,
+	`{"requests":[{"stmt":{"named_args":[{"value":{"type":"text","value":"a"},"value":{"value":1},"value":null}]}}]}`,
 }
 
-func TestSimpleRequestsUseTheFastDecoder(t *testing.T) {
-	for _, text := range simple {
+func TestRegularRequestsUseTheFastDecoder(t *testing.T) {
+	for _, text := range slices.Concat(singleStatements, regular) {
 		if err := jsonv2.Unmarshal([]byte(text), new(Pipeline), decoding); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
 }
 
-func TestUnmarshalMatchesEncodingJSON(t *testing.T) {
+func TestSingleStatementsNeedNoReflection(t *testing.T) {
+	for _, text := range singleStatements {
+		if _, ok := readSimple([]byte(text)); !ok {
+			t.Errorf("%s is left to Unmarshal", text)
+		}
+	}
+}
+
+func TestDecodingMatchesEncodingJSON(t *testing.T) {
 	seed := testenv.Seed(t)
-	random, corpus := rand.New(rand.NewPCG(seed, 0)), slices.Concat(simple, unusual)
+	random, corpus := rand.New(rand.NewPCG(seed, 0)), slices.Concat(singleStatements, regular, unusual)
 	const alphabet = "{}[]\",:\\u0123456789eE+-. \n\x00\xffntf"
 	for i := range 20_000 {
 		body := []byte(corpus[i%len(corpus)])
@@ -65,8 +84,10 @@ func TestUnmarshalMatchesEncodingJSON(t *testing.T) {
 		}
 		want := new(Pipeline)
 		wantErr := json.Unmarshal(body, want)
-		if got, err := Unmarshal[Pipeline](body); fmt.Sprint(err) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) {
-			t.Fatalf("%q: got %+v, %v; want %+v, %v", body, got, err, want, wantErr)
+		for _, decode := range []func([]byte) (*Pipeline, error){Unmarshal[Pipeline], FormPipeline.Read} {
+			if got, err := decode(body); fmt.Sprint(err) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) {
+				t.Fatalf("%q: got %+v, %v; want %+v, %v", body, got, err, want, wantErr)
+			}
 		}
 	}
 }

@@ -21,6 +21,9 @@ func (f Form) Read(body []byte) (*Pipeline, error) {
 	case FormStatements:
 		return readStatements(body)
 	}
+	if p, ok := readSimple(body); ok {
+		return p, nil
+	}
 	return Unmarshal[Pipeline](body)
 }
 

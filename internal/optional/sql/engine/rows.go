@@ -18,11 +18,13 @@ type encodedRows []byte
 var noRows = []byte("[]")
 
 // MarshalJSON returns the array.
-func (e encodedRows) MarshalJSON() ([]byte, error) {
+func (e encodedRows) MarshalJSON() ([]byte, error) { return e.array(), nil }
+
+func (e encodedRows) array() []byte {
 	if len(e) == 0 {
-		return noRows, nil
+		return noRows
 	}
-	return e, nil
+	return e
 }
 
 // add appends a row whose encoding takes at most size bytes.

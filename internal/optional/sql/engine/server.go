@@ -64,7 +64,7 @@ func (o *Outcome) Release() { o.memory.release() }
 // encode returns the body of a buffered response.
 func (o *Outcome) encode(form hrana.Form) ([]byte, error) {
 	if form == hrana.FormPipeline {
-		return hrana.MarshalSized(o.Answer, o.memory.used)
+		return encodeAnswer(o.Answer, o.memory.used)
 	}
 	return form.Write(o.Answer, o.Entries)
 }
