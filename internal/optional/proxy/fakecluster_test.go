@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,6 +77,8 @@ type fakeNode struct {
 	got   []string        // requests that the application received; guarded by w.mu
 	phase lifecycle.Phase // guarded by w.mu
 	syncs int             // number of calls to Sync; guarded by w.mu
+	dials atomic.Int32    // number of connections that this node has opened to others
+	older atomic.Bool     // other nodes take this one for an older version
 }
 
 func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc) *fakeCluster {
@@ -227,10 +230,13 @@ func (n *fakeNode) Dial(_ context.Context, node string) (net.Conn, error) {
 	if !n.Alive(node) {
 		return nil, errors.New("connection refused")
 	}
+	n.dials.Add(1)
 	near, far := net.Pipe()
 	go n.w.node(node).peers.Offer(far)
 	return near, nil
 }
+
+func (n *fakeNode) ClosesAfterRefusal(node string) bool { return !n.w.node(node).older.Load() }
 
 func (n *fakeNode) position() walstream.Position { return walstream.Position{Epoch: 1, TXID: n.txid} }
 

@@ -66,6 +66,24 @@ func TestUploadOfUnknownLengthStaysUnreadDuringASwitchover(t *testing.T) {
 	}
 }
 
+func TestForwardedUploadsShareAConnectionUnlessThePrimaryIsOlder(t *testing.T) {
+	const uploads = 20
+	for _, older := range []bool{false, true} {
+		w := newFakeCluster(t, Rules{}, counter)
+		w.node("n1").older.Store(older)
+		for range uploads {
+			conn, in := startPost(t, w.node("n2"), "Transfer-Encoding: chunked")
+			fmt.Fprint(conn, "3\r\nabc\r\n0\r\n\r\n")
+			_, err := io.Copy(io.Discard, wantStatus(t, in, http.StatusOK).Body)
+			testenv.Must(t, err)
+		}
+		// A Transport can still be busy with a connection when the next upload starts.
+		if dials := w.node("n2").dials.Load(); (dials == uploads) != older {
+			t.Errorf("older primary: %t: %d uploads opened %d connections", older, uploads, dials)
+		}
+	}
+}
+
 // observedBody is a request body of unknown length that records whether it has been read.
 type observedBody struct {
 	io.Reader

@@ -66,7 +66,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	number, err := strconv.Atoi(r.Header.Get(headerNumber))
 	if err != nil || number < 0 || number >= len(s.proxies) {
-		failPeer(w, failedRefused,
+		failPeer(w, r, failedRefused,
 			fmt.Errorf("the node has %d proxies, but index %q (counted from 0) was requested; "+
 				"pass the same --proxy flags in the same order on all nodes",
 				len(s.proxies), r.Header.Get(headerNumber)))
@@ -74,7 +74,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	p := s.proxies[number]
 	if !p.reserve(r) {
-		failPeer(w, failedRefused, errConnLimit)
+		failPeer(w, r, failedRefused, errConnLimit)
 		return
 	}
 	defer p.conns.Release()
@@ -96,7 +96,7 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		t.marks, err = requestMarks(r, p.cfg.Cluster.SoleDatabase)
 	}
 	if err != nil {
-		failPeer(w, failedRefused, err)
+		failPeer(w, r, failedRefused, err)
 		return
 	}
 	run := t.run
@@ -106,17 +106,21 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch _, err := run(r); {
 	case err == nil:
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
-		failPeer(w, failedUncertain, err)
+		failPeer(w, r, failedUncertain, err)
 	case t.sent:
-		failPeer(w, failedBroken, err)
+		failPeer(w, r, failedBroken, err)
 	default:
-		failPeer(w, failedRefused, err)
+		failPeer(w, r, failedRefused, err)
 	}
 	t.lingerIfUploading(r)
 }
 
 // failPeer reports a failure of the given kind to the forwarding proxy.
-func failPeer(w http.ResponseWriter, kind string, err error) {
+func failPeer(w http.ResponseWriter, r *http.Request, kind string, err error) {
+	// To reuse the connection, the server would first wait for the body, which the sender withholds until "100 Continue".
+	if r.Header["Expect"] != nil {
+		w.Header().Set("Connection", "close")
+	}
 	w.Header().Set(headerFailed, kind+": "+oneLine(err))
 	if errors.Is(err, errOpening) {
 		w.Header().Set(headerOpening, "1")

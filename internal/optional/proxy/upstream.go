@@ -178,12 +178,7 @@ func hideContinue(trace *httptrace.ClientTrace) {
 // hideExpectFromServer keeps a peer's [http.Server] from handling the Expect header, which the peer's proxy does itself.
 // Otherwise that server delays a response until the pending read of the body returns, and the client may be waiting for
 // the response. The server looks only at the first Expect header, and a Transport sends an uppercase name first.
-//
-// The request then has to close the connection. Before a refusal, the server would otherwise wait for the unsent body.
-func hideExpectFromServer(r *http.Request) {
-	r.Header["EXPECT"] = []string{""}
-	r.Close = true
-}
+func hideExpectFromServer(r *http.Request) { r.Header["EXPECT"] = []string{""} }
 
 // hideIdempotencyKeys keeps an [http.Transport] from resending a write when a reused connection breaks. The
 // Transport does that if the request has an idempotency key, but the application may ignore the key. The
