@@ -35,7 +35,7 @@ runuser -u lsnode -- sh -c '
 	n=0
 	while [ ! -e /tmp/stop ]; do
 		if sqlite3 -cmd ".timeout 5000" /srv/app/app.db "INSERT INTO t DEFAULT VALUES" 2>>/tmp/writer.log; then n=$((n + 1)); fi
-		echo $n >/tmp/written
+		echo $n >/tmp/written.new && mv /tmp/written.new /tmp/written # a reader never finds it empty
 	done' &
 writer=$!
 sleep 2
