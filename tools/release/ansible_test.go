@@ -13,7 +13,9 @@ const (
 	deployRefused = "already being restarted; wait if it may be migrating"
 
 	// dropSessions kills the commands that Ansible runs on a host, including setup, and accepts new connections.
-	dropSessions = "systemctl kill --signal KILL ssh; systemctl restart ssh"
+	// It spares the listener, because the playbook reconnects immediately. Some processes exit before their signal.
+	dropSessions = `sessions=$(grep -ls '/ssh.service$' /proc/[0-9]*/cgroup | cut -d/ -f3 | grep -vx "$(systemctl show -P MainPID ssh)")
+		kill -KILL ${sessions:?} || true`
 )
 
 // The manual's playbook runs with Debian's Ansible, while users write and read through every host.
