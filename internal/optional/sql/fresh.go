@@ -38,7 +38,7 @@ func positionOf(b hrana.Baton) (at walstream.Position) {
 }
 
 // mayContinue reports whether a request may run on this node, which its baton names. An open transaction always
-// may. Otherwise a follower must catch up first, as in [Service.caughtUp].
+// may. Otherwise the node must hold the lease, or catch up first as in [Service.caughtUp].
 //
 // A client without write permission is tied to a node only by state that it would lose by moving, such as stored
 // SQL or temporary tables, so it waits longer.
@@ -47,7 +47,7 @@ func (s *Service) mayContinue(ctx context.Context, q httpapi.SQLRequest, txid ui
 	if !q.Write {
 		timeout = primaryTimeout
 	}
-	return open || s.Primary() == s.Cluster.Self() || s.caughtUp(ctx, q, txid, timeout)
+	return open || s.HoldsLease() || s.caughtUp(ctx, q, txid, timeout)
 }
 
 // caughtUp waits for the local replica to have every commit that the client has seen, and reports whether it does.

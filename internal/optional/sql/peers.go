@@ -133,10 +133,12 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		q := requestOf(v, body)
 		run = func(ctx context.Context) (*outcome, error) {
-			if !q.Seen.IsZero() && !s.mayContinue(ctx, q, 0, open) {
+			summary := prescan.Summarize(q.Pipeline)
+			hasSeen := !q.Seen.IsZero() || summary.Seen != 0
+			if hasSeen && !s.mayContinue(ctx, q, summary.Seen, open) {
 				return nil, errRefused
 			}
-			return s.runLocal(ctx, q, prescan.Summarize(q.Pipeline), open)
+			return s.runLocal(ctx, q, summary, open)
 		}
 	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+ageSlack {
 		http.Error(w, "lsnode has restarted since the request was sent", http.StatusInternalServerError)
@@ -318,7 +320,7 @@ func requestOf(v url.Values, body []byte) httpapi.SQLRequest {
 // instead of resending the request.
 func (s *Service) forward(ctx context.Context, node string, q httpapi.SQLRequest, open bool) (*outcome, error) {
 	v, sent := query(q, open), time.Now()
-	if !q.Seen.IsZero() && node != s.Primary() { // A follower must catch up before it runs the request.
+	if !q.Seen.IsZero() { // Even the primary needs it, because it may have been deposed meanwhile.
 		v.Set("seen", q.Seen.Bookmark())
 	}
 	out, err := s.send(ctx, node, "/run", v, q.Pipeline)

@@ -268,7 +268,13 @@ func (s *Service) route(ctx context.Context, q httpapi.SQLRequest, p prescan.Sum
 			return out, err
 		}
 	}
-	return atPrimary(ctx, s, run)
+	return atPrimary(ctx, s, func(primary string) (*outcome, error) {
+		// After a pause, a deposed primary briefly keeps its role. Only the lease proves that no other node has more.
+		if primary == self && !s.HoldsLease() && !s.caughtUp(ctx, q, p.Seen, catchUpTimeout) {
+			return nil, fmt.Errorf("%w: this node holds no lease, and may lack commits that the client has seen", errRefused)
+		}
+		return run(primary)
+	})
 }
 
 // atPrimary calls the callback with the current primary's node ID. It retries while there is no primary or the

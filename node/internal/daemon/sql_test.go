@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // A follower that cannot apply commits still lets clients read their own writes, without a bookmark.
@@ -52,6 +54,38 @@ func TestSQLReadsOwnWritesOnStalledFollower(t *testing.T) {
 	last, err := primary.Committed(t.Context(), "app")
 	testenv.Must(t, errors.Join(err, follower.Wait(t.Context(), "app", last)))
 	run(follower, "", whichFile, replica.Path)
+}
+
+// At the end of a term, a node drops its lease before its role. After a pause, its successor can have later commits then.
+func TestSQLOnPrimaryWithoutLeaseRespectsBookmark(t *testing.T) {
+	dir := t.TempDir()
+	n1, _ := startPrimary(t, dir)
+	n2 := startNonvoter(t, dir, n1)
+	n2.waitFor("a copy", func() bool { return n2.state("app") == api.StateStreaming })
+	primary := n1.node.Load()
+	own, err := primary.Committed(t.Context(), "app")
+	testenv.Must(t, err)
+	successors := own
+	successors.Epoch++
+	successors.TXID++
+	read := func(n *Node, seen walstream.Position, timeout time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		_, err := n.SQL(ctx, httpapi.SQLRequest{Database: "app", Seen: seen,
+			Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t"}}]}`)})
+		return err
+	}
+	lease := primary.roles.Lease()
+	primary.roles.SetLease(nil)
+	testenv.Must(t, read(primary, own, time.Minute))
+	for name, n := range map[string]*Node{"the primary": primary, "a follower": n2.node.Load()} {
+		if read(n, successors, time.Second) == nil {
+			t.Errorf("a read through %s has returned data that is older than its bookmark", name)
+		}
+	}
+	// The lease proves that no such commit exists.
+	primary.roles.SetLease(lease)
+	testenv.Must(t, read(primary, successors, time.Minute))
 }
 
 // startSQLPrimary starts a primary with one database, named "app". The given shell script runs before the
