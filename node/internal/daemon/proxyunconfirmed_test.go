@@ -184,9 +184,12 @@ func TestWriteToTwoDatabasesFailsIfOneCannotBeSynced(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{}, nil)
 		s.addTenant()
-		commit := func() { s.commitUnsynced("app"); s.commitUnsynced("tenant") }
+		commit := func() {
+			s.commitUnsynced("app")
+			s.commitUnsynced("tenant")
+			s.failFsync() // last, because a commit that restarts the WAL makes up for a failed fsync
+		}
 		s.pass(database.RetryWindow) // otherwise the wait for an earlier commit may fail the request too
-		s.failFsync()
 		s.want(http.StatusBadGateway, s.sendAround(commit, "POST /page?takes=1s")...)
 	})
 }
