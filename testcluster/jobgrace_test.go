@@ -50,8 +50,9 @@ func TestJobGetsLongGraceOnlyWhereNothingElseLimitsIt(t *testing.T) {
 			for i, n := range w.Nodes {
 				// Only the first worker has a job.
 				n.Args = append(slices.Clip(n.Args), "--exec-primary", fmt.Sprintf(`test -e %[1]s && exec sleep 1000
+					sleep 1000 &
 					trap 'echo signaled >>%[1]s; sleep %[2]d && echo finished >>%[1]s; exit' TERM
-					echo ready >>%[1]s; sleep 1000 & wait`, log.path, seconds))
+					echo ready >>%[1]s; wait`, log.path, seconds))
 				if c.args != nil {
 					n.Args = append(n.Args, c.args(i)...)
 				}

@@ -23,7 +23,7 @@ func TestLauncherThatIgnoresSIGTERMLetsItsChildCleanUp(t *testing.T) {
 	testenv.Extended(t, "waits for --exec-stop-timeout")
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1, Args: []string{"--exec-stop-timeout", "2s"}})
 	launcher := func(n notes) string {
-		child := fmt.Sprintf(`trap "echo clean >>%s; exit" TERM; echo ready >>%[1]s; sleep 1000 & wait`, n.path)
+		child := fmt.Sprintf(`sleep 1000 & trap "echo clean >>%s; exit" TERM; echo ready >>%[1]s; wait`, n.path)
 		return fmt.Sprintf(`exec %s -c 'import signal, subprocess, sys; signal.signal(15, lambda *_: 0); subprocess.run(sys.argv[1:])' sh -c '%s'`,
 			testenv.Python(t), child)
 	}

@@ -46,7 +46,7 @@ func TestWorkerGetsNoticeOfAPlannedKill(t *testing.T) {
 	// The launcher is no shell by its name, and waits for its child without forwarding SIGTERM.
 	launcher := filepath.Join(t.TempDir(), "launcher")
 	testenv.Must(t, os.Symlink("/bin/sh", launcher))
-	command := "exec " + launcher + ` -c 'trap "echo signaled" TERM; (trap "echo clean; exit" TERM; echo up; sleep 1000 & wait) &
+	command := "exec " + launcher + ` -c 'trap "echo signaled" TERM; (sleep 1000 & trap "echo clean; exit" TERM; echo up; wait) &
 		until wait; do :; done'`
 	b := runChild(t, Config{Command: command, Grace: time.Hour, Supervise: true, Worker: true})
 	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
@@ -79,7 +79,8 @@ func TestCanceledKillLeavesTheWorkerAlone(t *testing.T) {
 }
 
 func TestStopWithinReplacesTheGracePeriodOfOneRun(t *testing.T) {
-	const slow = "trap 'echo signaled; sleep 0.2; echo finished; exit' TERM; echo up; sleep 1000 & wait"
+	// The shell forks before it sets the trap. Otherwise its child has the handler for a moment, and discards a signal then.
+	const slow = "sleep 1000 & trap 'echo signaled; sleep 0.2; echo finished; exit' TERM; echo up; wait"
 	b := runChild(t, Config{Command: slow, Grace: time.Millisecond, Supervise: true, Worker: true})
 	b.awaitState("the start", func(s State) bool { return s.Output() == "up\n" })
 	first, _ := b.c.State()
