@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -68,24 +69,28 @@ func TestSQLOnPrimaryWithoutLeaseRespectsBookmark(t *testing.T) {
 	successors := own
 	successors.Epoch++
 	successors.TXID++
-	read := func(n *Node, seen walstream.Position, timeout time.Duration) error {
+	// A client names a commit with a bookmark, or with the replication_index of a statement.
+	read := func(n *Node, bookmark walstream.Position, index walstream.TXID, timeout time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
-		_, err := n.SQL(ctx, httpapi.SQLRequest{Database: "app", Seen: seen,
-			Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t"}}]}`)})
+		const pipeline = `{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t","replication_index":%d}}]}`
+		_, err := n.SQL(ctx, httpapi.SQLRequest{Database: "app", Seen: bookmark, Pipeline: fmt.Appendf(nil, pipeline, index)})
 		return err
 	}
 	lease := primary.roles.Lease()
 	primary.roles.SetLease(nil)
-	testenv.Must(t, read(primary, own, time.Minute))
+	testenv.Must(t, read(primary, own, own.TXID, time.Minute))
 	for name, n := range map[string]*Node{"the primary": primary, "a follower": n2.node.Load()} {
-		if read(n, successors, time.Second) == nil {
+		if read(n, successors, 0, time.Second) == nil {
 			t.Errorf("a read through %s has returned data that is older than its bookmark", name)
+		}
+		if read(n, walstream.Position{}, successors.TXID, time.Second) == nil {
+			t.Errorf("a read through %s has returned data that is older than its replication_index", name)
 		}
 	}
 	// The lease proves that no such commit exists.
 	primary.roles.SetLease(lease)
-	testenv.Must(t, read(primary, successors, time.Minute))
+	testenv.Must(t, read(primary, successors, successors.TXID, time.Minute))
 }
 
 // startSQLPrimary starts a primary with one database, named "app". The given shell script runs before the
