@@ -72,6 +72,7 @@ func openShop(t *testing.T, rules proxy.Rules, others []Config, prepare ...func(
 func (s *shop) serve(w http.ResponseWriter, r *http.Request) {
 	id, _, _ := strings.Cut(r.Header.Get("Lsnode-Via"), "/")
 	path, _ := s.paths.Load(id)
+	_, _ = io.Copy(io.Discard, r.Body) // the client notices a failure
 	if r.URL.Path == "/stream" {
 		fmt.Fprint(w, "please wait")
 		_ = http.NewResponseController(w).Flush() // the client notices a failure
@@ -117,9 +118,12 @@ type shopVisit struct {
 }
 
 // send starts a request, such as "POST /order", to a host's proxy.
-func (s *shop) send(h *lifeHost, request string) *shopVisit {
+func (s *shop) send(h *lifeHost, request string) *shopVisit { return s.upload(h, request, nil) }
+
+// upload is like send, for a request with a body.
+func (s *shop) upload(h *lifeHost, request string, body io.Reader) *shopVisit {
 	method, path, _ := strings.Cut(request, " ")
-	r, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+h.ip+":8080"+path, nil)
+	r, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+h.ip+":8080"+path, body)
 	testenv.Must(s.t, err)
 	v, began := &shopVisit{name: fmt.Sprint(request, " through ", h, " at ", s.clock()), done: make(chan struct{})}, time.Now()
 	s.requests.Go(func() {
