@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/core/replication/fate"
+	"github.com/lsnode/lsnode/internal/optional/sql/prescan"
 	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -38,7 +39,7 @@ func positionOf(b hrana.Baton) (at walstream.Position) {
 }
 
 // mayContinue reports whether a request may run on this node, which its baton names. An open transaction always
-// may. Otherwise the node must hold the lease, or catch up first as in [Service.caughtUp].
+// may. Otherwise the node must be recent enough, as in [Service.recentEnough].
 //
 // A client without write permission is tied to a node only by state that it would lose by moving, such as stored
 // SQL or temporary tables, so it waits longer.
@@ -47,7 +48,25 @@ func (s *Service) mayContinue(ctx context.Context, q httpapi.SQLRequest, txid ui
 	if !q.Write {
 		timeout = primaryTimeout
 	}
-	return open || s.HoldsLease() || s.caughtUp(ctx, q, txid, timeout)
+	return open || s.recentEnough(ctx, q, txid, timeout)
+}
+
+// mayRunForwarded reports whether a request that another node has forwarded may run on this node. The sender may have
+// chosen a primary that has been deposed since. That node must refuse early, while the sender has time to retry.
+func (s *Service) mayRunForwarded(ctx context.Context, q httpapi.SQLRequest, summary prescan.Summary, open bool) bool {
+	if hrana.ParseBaton(summary.Baton).Node == s.Cluster.Self() {
+		// The baton's bookmark, in q.Seen, covers all that the stream has seen. A higher replication_index may stem from
+		// a lost commit, and waiting for it would cost the stream its state.
+		return q.Seen.IsZero() || s.mayContinue(ctx, q, 0, open)
+	}
+	namesNoCommit := q.Seen.IsZero() && summary.Seen == 0
+	return open || namesNoCommit || s.recentEnough(ctx, q, summary.Seen, catchUpTimeout)
+}
+
+// recentEnough reports whether this node holds the lease, or else catches up as in [Service.caughtUp]. The role alone
+// does not prove that no other node has later commits, because a deposed primary briefly keeps it after a pause.
+func (s *Service) recentEnough(ctx context.Context, q httpapi.SQLRequest, txid uint64, timeout time.Duration) bool {
+	return s.HoldsLease() || s.caughtUp(ctx, q, txid, timeout)
 }
 
 // caughtUp waits for the local replica to have every commit that the client has seen, and reports whether it does.

@@ -134,8 +134,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		q := requestOf(v, body)
 		run = func(ctx context.Context) (*outcome, error) {
 			summary := prescan.Summarize(q.Pipeline)
-			hasSeen := !q.Seen.IsZero() || summary.Seen != 0
-			if hasSeen && !s.mayContinue(ctx, q, summary.Seen, open) {
+			if !s.mayRunForwarded(ctx, q, summary, open) {
 				return nil, errRefused
 			}
 			return s.runLocal(ctx, q, summary, open)

@@ -269,8 +269,7 @@ func (s *Service) route(ctx context.Context, q httpapi.SQLRequest, p prescan.Sum
 		}
 	}
 	return atPrimary(ctx, s, func(primary string) (*outcome, error) {
-		// After a pause, a deposed primary briefly keeps its role. Only the lease proves that no other node has more.
-		if primary == self && !s.HoldsLease() && !s.caughtUp(ctx, q, p.Seen, catchUpTimeout) {
+		if primary == self && !s.recentEnough(ctx, q, p.Seen, catchUpTimeout) {
 			return nil, fmt.Errorf("%w: this node holds no lease, and may lack commits that the client has seen", errRefused)
 		}
 		return run(primary)
