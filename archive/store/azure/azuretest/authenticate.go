@@ -13,13 +13,20 @@ import (
 	"time"
 )
 
+// newestVersion is the newest API version that the server supports. Like Azurite and regions that lag behind, it rejects
+// the version that a recent SDK names.
+const newestVersion = "2026-02-06"
+
 // authenticate returns nil if the request is signed with the account key, or carries the expected shared access
-// signature or bearer token. Otherwise, or if the API version header is missing, it returns the error response.
+// signature or bearer token. Otherwise, or if the API version is missing or too new, it returns the error response.
 func authenticate(r *http.Request) *fault {
 	wrong := &fault{403, "AuthenticationFailed",
 		"Server failed to authenticate the request. Make sure the value of Authorization header is formed correctly including the signature."}
 	if r.Header.Get("X-Ms-Version") == "" {
 		return &fault{400, "MissingRequiredHeader", "An HTTP header that's mandatory for this request is not specified."}
+	}
+	if r.Header.Get("X-Ms-Version") > newestVersion {
+		return &fault{400, "InvalidHeaderValue", "The value for one of the HTTP headers is not in the correct format."}
 	}
 	given := r.Header.Get("Authorization")
 	token, bearer := strings.CutPrefix(given, "Bearer ")
