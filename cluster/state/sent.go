@@ -97,19 +97,6 @@ func (s *State) IsNewSink(name string) bool {
 	return true
 }
 
-// The Knows method reports whether the state already stores exactly the same value for each cursor in the given
-// command. A cursor identifies the last row change delivered to a consumer. Cursors of unregistered databases
-// are ignored.
-func (s *State) Knows(sent Sent) bool {
-	for key, cursor := range sent.Cursors {
-		_, db, _ := strings.Cut(key, "/")
-		if s.Sent[key] != cursor && s.IsRegistered(db) {
-			return false
-		}
-	}
-	return true
-}
-
 // deleteCursors forgets how far a database's row changes have been delivered to each sink.
 func (s *State) deleteCursors(db string) {
 	s.Sent = maps.Clone(s.Sent)

@@ -19,8 +19,8 @@
 //
 // Only one role drives a [Database] at a time, but snapshots for other nodes may be taken concurrently.
 // Operations that need only the local file and log are in package dbfile and are shared by both roles. The
-// documentation of package node describes what is made durable, and in which order. This package does not take
-// part in elections.
+// documentation of node/internal/daemon describes what is made durable, and in which order. This package does not
+// take part in elections.
 //
 // # WAL frames without checksums
 //

@@ -18,16 +18,15 @@ type Options struct {
 	// Limit caps how many rows per table the generated SQL changes. It separately caps how many rows are listed
 	// in SQL comments. The default is no limit.
 	Limit int
-	Still bool // Set if no process writes to the current database. It is then read without locks.
 	// The Branch callback rebuilds the common ancestor of the two compared databases: a quarantined copy and
 	// the cluster's current database. The first argument names a scratch copy of the current database, and the
-	// second names the file to create. If the callback is nil, the current database serves as the ancestor.
+	// second names the file to create. The callback is required.
 	//
 	// The callback returns false if the ancestor is unknown. [Compare] then cannot tell which database changed
 	// a row, so the generated SQL does not update or delete rows.
 	Branch func(now, path string) (known bool, err error)
-	// Dir is the directory for temporary copies. It needs room for the script, and for one copy of the
-	// database, or two if Branch is set. The default is [TempDir].
+	// Dir is the directory for temporary copies. It needs room for the script, and for two copies of the
+	// database. The default is [TempDir].
 	Dir string
 }
 
@@ -75,23 +74,18 @@ func Compare(ctx context.Context, kept, now string, out *sqlscript.Writer, o Opt
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	scratch := filepath.Join(dir, "now.db")
-	if err := copyDatabase(ctx, now, scratch, o.Still); err != nil {
+	if err := copyDatabase(ctx, now, scratch); err != nil {
 		return report, err
 	}
 	c := &comparison{out: out, limit: cmp.Or(o.Limit, math.MaxInt), diffs: map[string]*tableDiff{}}
 	c.plan = openPlan(ctx, filepath.Join(dir, "plan.db"))
 	defer c.plan.close()
-	branch := scratch
-	if o.Branch != nil {
-		path := filepath.Join(dir, "branch.db")
-		known, err := o.Branch(scratch, path)
-		if err != nil {
-			return report, err
-		}
-		if c.branchUnknown = !known; known {
-			branch = path
-		}
+	branch := filepath.Join(dir, "branch.db")
+	known, err := o.Branch(scratch, branch)
+	if err != nil {
+		return report, err
 	}
+	c.branchUnknown = !known
 	if c.kept, err = openSide(ctx, kept, true); err != nil {
 		return report, err
 	}
@@ -140,7 +134,7 @@ func (c *comparison) read(ctx context.Context, branch, now string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.now.close()) }()
-	if c.branch = c.now; branch != now {
+	if c.branch = c.now; !c.branchUnknown {
 		if c.branch, err = openSide(ctx, branch, true); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package sqldiff
 
 import (
 	"bytes"
+	"context"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -35,11 +36,16 @@ func pair(t *testing.T, both, kept, now string) (keptPath, nowPath string) {
 	return keptPath, nowPath
 }
 
+// branchAtCurrent is an [Options.Branch] for a cluster that has changed nothing, so the SQL leads to the quarantined copy.
+func branchAtCurrent(now, path string) (bool, error) {
+	return true, copyDatabase(context.Background(), now, path)
+}
+
 func compare(t *testing.T, kept, now string, limit int) (Report, string) {
 	t.Helper()
 	var out bytes.Buffer
 	w := sqlscript.NewWriter(&out)
-	report, err := Compare(t.Context(), kept, now, w, Options{Limit: limit})
+	report, err := Compare(t.Context(), kept, now, w, Options{Limit: limit, Branch: branchAtCurrent})
 	if err == nil {
 		err = w.Flush()
 	}

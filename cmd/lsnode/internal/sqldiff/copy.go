@@ -14,13 +14,13 @@ import (
 
 // copyDatabase copies a snapshot of a database page by page. The copy is writable even if lsnode has fenced the
 // source, that is, marked it read-only.
-func copyDatabase(ctx context.Context, from, to string, immutable bool) (err error) {
+func copyDatabase(ctx context.Context, from, to string) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("copy %s: %w", from, err)
 		}
 	}()
-	s, err := openSide(ctx, from, immutable)
+	s, err := openSide(ctx, from, false)
 	if err != nil {
 		return err
 	}

@@ -15,9 +15,6 @@
 // reconstruct it, there is no telling which side changed a row. The SQL then inserts the rows that the current
 // database lacks, and other differing rows become comments.
 //
-// Without a callback, the current database itself serves as the branch point. The SQL then makes the current
-// rows match the quarantined copy, which undoes the cluster's later changes.
-//
 // The SQL is one transaction for the sqlite3 shell or any other client. The package first tries the SQL on a
 // copy of the current database, and turns a statement that violates a constraint into a comment.
 //

@@ -54,7 +54,7 @@ func TestMemoryDoesNotGrowWithTheScript(t *testing.T) {
 			growth = liveHeap() - before
 		}
 	}))
-	_, err := Compare(t.Context(), kept, now, out, Options{})
+	_, err := Compare(t.Context(), kept, now, out, Options{Branch: branchAtCurrent})
 	testenv.Must(t, err)
 	if out.Size() < 3e6 || growth > 5e5 {
 		t.Errorf("the heap grew by %d bytes for a script of %d, want at most 0.5 MB for at least 3 MB", growth, out.Size())
@@ -71,7 +71,7 @@ func TestInterruptedScriptDoesNotCommit(t *testing.T) {
 		script.Write(p)
 		cancel()
 	}))
-	if _, err := Compare(ctx, kept, now, out, Options{}); !errors.Is(err, context.Canceled) {
+	if _, err := Compare(ctx, kept, now, out, Options{Branch: branchAtCurrent}); !errors.Is(err, context.Canceled) {
 		t.Errorf("Compare() = %v, want context.Canceled", err)
 	}
 	testenv.Must(t, out.Flush())

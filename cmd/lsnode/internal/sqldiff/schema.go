@@ -42,7 +42,7 @@ func (c *comparison) compareSchemas() {
 		switch {
 		// The schema object o comes from the quarantined copy of the database. There is nothing to restore if
 		// the current database defines o identically, or if the copy has not changed o since the two diverged.
-		case there && o.SQL == now.SQL, was && o.SQL == before.SQL && c.branch != c.now:
+		case there && o.SQL == now.SQL, was && o.SQL == before.SQL:
 			continue
 		case there:
 			c.note("%s %s is different now:\n%s", o.Kind, sqltext.QuoteName(o.Name), now.SQL)
