@@ -70,7 +70,7 @@ func TestRefusedSignalIsAFault(t *testing.T) {
 	f := newRestartFixture(t, func(cfg *config.Config) { cfg.Exec, cfg.ExecStopTimeout = command, time.Millisecond })
 	want := "process " + strconv.Itoa(awaitPID())
 	f.Halt(t.Context())
-	if err := f.Faults().Signal; err == nil || !strings.Contains(err.Error(), want) {
+	if err := f.checkSignals(); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("the fault is %v, want one that names %s", err, want)
 	}
 }

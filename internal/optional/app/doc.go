@@ -9,7 +9,7 @@
 // started for the current term, or found to need no restart (package connections). In every start and restart, the
 // application's phase (package lifecycle) tells the proxies whether to deliver, reroute or hold a request.
 //
-// An application can run and yet be unable to write. [Supervisor.Faults] reports the evidence: failed write
+// An application can run and yet be unable to write. [Proxies.Findings] reports the evidence: failed write
 // requests, a daemon that has outlived a restart, or a failed promote hook.
 //
 // Two further faults concern hosts that may become primary, and lower their rank in a planned handover: a missing

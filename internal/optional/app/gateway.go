@@ -10,8 +10,8 @@ import (
 // repaired without another one.
 const badGatewayExpiry = 5 * time.Minute
 
-// GatewayRemedy is the advice for [Proxies.BadGateways].
-const GatewayRemedy = "start the application behind that web server, or run lsnode switchover; this causes no failover"
+// gatewayRemedy is the advice for [Proxies.badGateways].
+const gatewayRemedy = "start the application behind that web server, or run lsnode switchover; this causes no failover"
 
 // badGateway observes a proxy's target on the primary. If the target is a web server such as nginx, it still accepts
 // connections when its application is down, and responds with status 502. Only writes count, because the web server may
@@ -73,14 +73,14 @@ func (p *Proxies) recordWrite(proxy int, epoch uint64, status int) {
 		p.app.noteResponse(proxy)
 	}
 	if p.gateways[proxy].record(epoch, status, time.Now()) {
-		p.Shared.Logger.Error("every write request gets status 502 from the proxy's target; "+GatewayRemedy,
+		p.Shared.Logger.Error("every write request gets status 502 from the proxy's target; "+gatewayRemedy,
 			"target", p.Config.Proxies[proxy].Target)
 	}
 }
 
-// BadGateways returns the addresses of the targets that keep responding to writes with status 502 in this node's current
+// badGateways returns the addresses of the targets that keep responding to writes with status 502 in this node's current
 // term as primary.
-func (p *Proxies) BadGateways() (addresses []string) {
+func (p *Proxies) badGateways() (addresses []string) {
 	for i := range p.gateways {
 		if p.gateways[i].failing(p.app.epoch(), time.Now()) {
 			addresses = append(addresses, p.Config.Proxies[i].Target)

@@ -23,7 +23,7 @@ func TestMissingReleaseIsAFaultButLeavesTheProcessAlone(t *testing.T) {
 	awaitFault := func(want error) {
 		t.Helper()
 		testenv.Eventually(t, "the fault and the rank follow the directory", func() bool {
-			return errors.Is(f.Faults().Release, want) && f.candidate().fails() == (want != nil)
+			return errors.Is(f.checkRelease(), want) && f.candidate().fails() == (want != nil)
 		})
 		if s := f.Status(); s.State != api.ApplicationRunning || s.PID != pid || f.CheckSuccessor(t.Context()) != nil {
 			t.Errorf("status = %+v, want the same running process on an eligible host", s)
@@ -36,8 +36,8 @@ func TestMissingReleaseIsAFaultButLeavesTheProcessAlone(t *testing.T) {
 	awaitFault(syscall.ENOTDIR)
 	f.next.ExecDir = t.TempDir()
 	testenv.Must(t, f.child.Halt(t.Context()))
-	if r := f.restart(time.Minute, never); r.Error != "" || f.Faults().Release != nil {
-		t.Errorf("after a deploy to another directory: %+v, %v", r, f.Faults().Release)
+	if r := f.restart(time.Minute, never); r.Error != "" || f.checkRelease() != nil {
+		t.Errorf("after a deploy to another directory: %+v, %v", r, f.checkRelease())
 	}
 }
 

@@ -17,8 +17,8 @@ const (
 	repeatsExpiry = 5 * time.Minute
 )
 
-// RepeatsRemedy is the advice for [Proxies.ReadsNeedPrimary].
-const RepeatsRemedy = "read the application's log there; if the pages write, for example to a cache or a session, " +
+// repeatsRemedy is the advice for [Proxies.readsNeedPrimary].
+const repeatsRemedy = "read the application's log there; if the pages write, for example to a cache or a session, " +
 	"store that data elsewhere, or remove their paths from --proxy-replica-paths"
 
 // listedReads observes how many reads of --proxy-replica-paths fail on this node and then succeed on the primary. It is
@@ -76,12 +76,12 @@ func (p *Proxies) readRepeated(status int) {
 func (p *Proxies) recordRead(byPrimary bool) {
 	if p.reads.record(time.Now(), byPrimary) {
 		p.Shared.Logger.Warn("for minutes, most reads have failed on this node, and the primary has served them; " +
-			RepeatsRemedy)
+			repeatsRemedy)
 	}
 }
 
-// ReadsNeedPrimary reports whether, for minutes, most reads of --proxy-replica-paths have failed on this follower and then
+// readsNeedPrimary reports whether, for minutes, most reads of --proxy-replica-paths have failed on this follower and then
 // succeeded on the primary.
-func (p *Proxies) ReadsNeedPrimary() bool {
+func (p *Proxies) readsNeedPrimary() bool {
 	return p.Roles.Session() == nil && p.reads.needPrimary(time.Now())
 }

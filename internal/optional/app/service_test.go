@@ -59,12 +59,12 @@ func TestRestartAppChangesTheServicesHealthPage(t *testing.T) {
 	}
 	f := restartFixture{Supervisor: newLoneSupervisor(&role.Roles{Config: &cfg, Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}})}
 	f.service.Store(&serviceFailure{cfg.ExecHealth, errStopping})
-	if f.Faults().Service == nil {
+	if f.CheckService() == nil {
 		t.Error("the failing page is no fault")
 	}
 	f.restart(time.Minute, never)
-	if url, _ := f.servicePage(); url != "http://127.0.0.1:3000/up" || f.Faults().Service != nil {
-		t.Errorf("after the restart, the page is %s, and the fault is %v", url, f.Faults().Service)
+	if url, _ := f.servicePage(); url != "http://127.0.0.1:3000/up" || f.CheckService() != nil {
+		t.Errorf("after the restart, the page is %s, and the fault is %v", url, f.CheckService())
 	}
 }
 

@@ -20,8 +20,8 @@ const (
 	targetProbeInterval = time.Second
 )
 
-// TargetRemedy is the advice for [Proxies.DownTargets].
-const TargetRemedy = "start its service there, or run lsnode switchover; without --exec, this causes no failover"
+// targetRemedy is the advice for [Proxies.downTargets].
+const targetRemedy = "start its service there, or run lsnode switchover; without --exec, this causes no failover"
 
 // targetProbe observes a proxy's target that lsnode does not run. It connects only after a request on the primary has
 // failed to, so a working application sees no extra connections.
@@ -66,7 +66,7 @@ func (t *targetProbe) probe(ctx context.Context, log *slog.Logger) {
 			return
 		}
 		if ctx.Err() == nil && time.Since(began) >= targetGrace && !t.down.Swap(true) {
-			log.Error("the primary's application accepts no connections; "+TargetRemedy, "target", t.address, "error", err)
+			log.Error("the primary's application accepts no connections; "+targetRemedy, "target", t.address, "error", err)
 		}
 	}
 }
@@ -83,9 +83,9 @@ func (p *Proxies) dialFailed(proxy int) {
 	}
 }
 
-// DownTargets returns the addresses of the targets that have accepted no connection for targetGrace in this node's
+// downTargets returns the addresses of the targets that have accepted no connection for targetGrace in this node's
 // current term as primary.
-func (p *Proxies) DownTargets() (addresses []string) {
+func (p *Proxies) downTargets() (addresses []string) {
 	for _, t := range p.targets {
 		if t.down.Load() {
 			addresses = append(addresses, t.address)

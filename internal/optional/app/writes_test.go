@@ -65,7 +65,7 @@ func TestFailedWritesAreAProblemOnlyBeforeTheFirstCommit(t *testing.T) {
 				}
 				synctest.Wait()
 			}
-			if got := a.Faults().WritesFail; got != c.problem {
+			if got := a.writesFailNow(); got != c.problem {
 				t.Errorf("%s: problem = %t, want %t", name, got, c.problem)
 			}
 			if got := a.writes.excused(session); got != c.notice {
@@ -112,7 +112,7 @@ func TestFailedWritesAreAProblemAgainAfterARestoredRelease(t *testing.T) {
 				}
 				synctest.Wait()
 			}
-			if got := a.Faults().WritesFail; got != c.problem {
+			if got := a.writesFailNow(); got != c.problem {
 				t.Errorf("%s: problem = %t, want %t", name, got, c.problem)
 			}
 		})

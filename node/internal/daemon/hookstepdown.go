@@ -53,7 +53,7 @@ func (q *hookQueue) stepDownOnHookFailure(ctx context.Context) {
 func (q *hookQueue) awaitHookGate(ctx context.Context) bool {
 	epoch := q.gateFacts().Epoch
 	pauseOrTermEnded := func(s *state.State) bool { return s.Paused == nil || s.Primary.Epoch != epoch }
-	for q.app.Faults().Hook != nil {
+	for q.app.CheckHook() != nil {
 		switch err := autohandover.FailedHook.Check(q.gateFacts(), epoch); {
 		case err == nil:
 			return true
