@@ -43,12 +43,24 @@ func (s *releasedCluster) mountAtSrv() {
 	testenv.Must(s.t, os.WriteFile(s.binary, []byte(script), 0o755))
 }
 
-// TestSavedClusterContinues starts the cluster that testdata/released/save.sh saved with the latest release. Its second
+// TestSavedClusterContinues starts the clusters that testdata/released/save.sh saved with each release. Their second
 // host was down, so the archive had voted. Tasks must not run again, and the sink and the change log must continue
 // without a reset.
 func TestSavedClusterContinues(t *testing.T) {
 	t.Parallel()
-	s := unpackCluster(t, latestRelease+".tar.gz", testcluster.DatabaseName)
+	for _, release := range []string{"aea6dfb5", latestRelease} {
+		t.Run(release, func(t *testing.T) {
+			if release != latestRelease {
+				testenv.Extended(t, "it covers an earlier release")
+			}
+			t.Parallel()
+			continueSavedCluster(t, release)
+		})
+	}
+}
+
+func continueSavedCluster(t *testing.T, release string) {
+	s := unpackCluster(t, release+".tar.gz", testcluster.DatabaseName)
 	s.mountAtSrv()
 	for i, name := range []string{"n1", "n2"} {
 		s.addNode(name, fmt.Sprintf("127.0.0.1:%d", 7401+i), "--archive-votes", "--changes", "app",

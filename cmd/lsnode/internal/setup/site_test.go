@@ -296,9 +296,15 @@ func TestSiteFileIsIntroducedWithItsReleaseDirectory(t *testing.T) {
 	expectText(t, &h.output, "directory: /opt/app/v2")
 }
 
-// The file belongs to the cluster that testcluster/testdata/released/save.sh has saved.
-func TestSiteFileOfTheLatestReleaseOpens(t *testing.T) {
-	saved, err := exec.Command("tar", "-xzOf", "../../../../testcluster/testdata/released/aea6dfb5.tar.gz", "./site.json").Output()
+// The files belong to the clusters that testcluster/testdata/released/save.sh has saved.
+func TestSiteFilesOfReleasesOpen(t *testing.T) {
+	for _, release := range []string{"aea6dfb5", "e7aee1f8"} {
+		t.Run(release, func(t *testing.T) { openSavedSiteFile(t, release) })
+	}
+}
+
+func openSavedSiteFile(t *testing.T, release string) {
+	saved, err := exec.Command("tar", "-xzOf", "../../../../testcluster/testdata/released/"+release+".tar.gz", "./site.json").Output()
 	testenv.Must(t, err)
 	h := newTestHost(t)
 	h.write("/site.json", string(saved), 0o600)
