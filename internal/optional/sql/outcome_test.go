@@ -54,12 +54,12 @@ func TestLargeForwardedResponse(t *testing.T) {
 			if err != nil || out.rows == nil || (out.confirm == nil) != (confirm == nil) {
 				t.Fatalf("got %+v, %v", out, err)
 			}
-			a, err := out.answer(stream, walstream.Position{})
+			a, err := out.answer(stream, walstream.Position{}, true)
 			if stream && err == nil {
 				a.Body, err = io.ReadAll(a.Rows)
 			}
 			baton := "t(" + a.At.Bookmark() + ").n1.x"
-			if err != nil || string(a.Body) != strings.NewReplacer("@", "7", "t.n1.x", baton).Replace(body) || a.Open != baton {
+			if err != nil || string(a.Body) != strings.NewReplacer("@", strconv.Itoa(1<<txidBits+7), "t.n1.x", baton).Replace(body) || a.Open != baton {
 				t.Errorf("stream %v: got %d bytes, baton %q, %v", stream, len(a.Body), a.Open, err)
 			}
 		}
@@ -83,7 +83,7 @@ func TestBatonCarriesPosition(t *testing.T) {
 			if o.body = []byte(body); o.length < 0 {
 				o.body, o.rows = nil, io.NopCloser(iotest.OneByteReader(strings.NewReader(body)))
 			}
-			a, err := o.answer(false, seen)
+			a, err := o.answer(false, seen, true)
 			if err == nil && a.Rows != nil {
 				a.Body, err = io.ReadAll(a.Rows)
 			}

@@ -134,7 +134,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		q := requestOf(v, body)
 		run = func(ctx context.Context) (*outcome, error) {
 			summary := prescan.Summarize(q.Pipeline)
-			if !s.mayRunForwarded(ctx, q, summary, open) {
+			if !s.mayRun(ctx, q, summary) {
 				return nil, errRefused
 			}
 			return s.runLocal(ctx, q, summary, open)

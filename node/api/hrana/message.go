@@ -146,25 +146,23 @@ type Error struct {
 // Error implements error.
 func (e *Error) Error() string { return e.Message }
 
-// Index is a replication index: the TXID of a commit that a client has seen. Clients send it as a JSON
-// number or string.
+// Index is a replication index: a number that identifies a commit that a client has seen. Later commits have higher
+// numbers. Clients send it as a JSON number or string.
 type Index string
 
-// The SQL worker process does not know transaction IDs, so it writes this placeholder into the JSON response
+// The SQL worker process does not know the replication index, so it writes this placeholder into the JSON response
 // for the node to replace. The placeholder cannot match user data, because quotation marks inside JSON strings
 // are escaped.
 const unset = `"replication_index":"@"`
 
-// The Unset constant is a placeholder for the transaction ID in an SQL result. SQL runs in a separate worker
-// process, which does not know the ID. The node's main process fills it in later.
+// Unset is the placeholder for the replication index in an SQL result. The node's main process fills it in.
 const Unset Index = "@"
 
-// An SQL response reports the database's transaction ID in its replication_index field. The SQL worker does not
-// know that ID, so it writes a placeholder. IndexText returns the encoded field twice, for a find-and-replace:
-// first with the placeholder, then with txid.
-func IndexText(txid uint64) (was, is []byte) {
+// IndexText returns the encoded replication_index field twice, for a find-and-replace: first with the SQL worker's
+// placeholder, then with index.
+func IndexText(index uint64) (was, is []byte) {
 	is = append(make([]byte, 0, 48), `"replication_index":"`...)
-	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
+	return []byte(unset), append(strconv.AppendUint(is, index, 10), '"')
 }
 
 // UnmarshalJSON implements [json.Unmarshaler].
@@ -183,8 +181,7 @@ func (i Index) Number() uint64 {
 	return n
 }
 
-// Seen returns the newest transaction ID that the client says it has seen, or 0 if it names none. Clients send
-// such IDs in the replication_index field of a statement or batch.
+// Seen returns the highest replication_index of the pipeline's statements and batches, or 0 if they have none.
 func (p *Pipeline) Seen() (newest uint64) {
 	for _, r := range p.Requests {
 		if r.Stmt != nil {

@@ -68,54 +68,31 @@ func TestSQLOnPrimaryWithoutLeaseRespectsBookmark(t *testing.T) {
 	testenv.Must(t, err)
 	successors := own
 	successors.Epoch++
-	successors.TXID++
+	// The successor has reused the TXID of a commit that only this node has.
 	// A client names a commit with a bookmark, or with the replication_index of a statement.
-	read := func(n *Node, bookmark walstream.Position, index walstream.TXID, timeout time.Duration) error {
+	read := func(n *Node, bookmark walstream.Position, index hrana.Index, timeout time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
-		const pipeline = `{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t","replication_index":%d}}]}`
+		const pipeline = `{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t","replication_index":%s}}]}`
 		_, err := n.SQL(ctx, httpapi.SQLRequest{Database: "app", Seen: bookmark, Pipeline: fmt.Appendf(nil, pipeline, index)})
 		return err
 	}
 	lease := primary.roles.Lease()
 	primary.roles.SetLease(nil)
-	testenv.Must(t, read(primary, own, own.TXID, time.Minute))
+	testenv.Must(t, read(primary, own, replicationIndex(own), time.Minute))
 	for name, n := range map[string]*Node{"the primary": primary, "a follower": n2.node.Load()} {
-		if read(n, successors, 0, time.Second) == nil {
+		if read(n, successors, "0", time.Second) == nil {
 			t.Errorf("a read through %s has returned data that is older than its bookmark", name)
 		}
-		if read(n, walstream.Position{}, successors.TXID, time.Second) == nil {
+		if read(n, walstream.Position{}, replicationIndex(successors), time.Second) == nil {
 			t.Errorf("a read through %s has returned data that is older than its replication_index", name)
 		}
 	}
 	// The lease proves that no such commit exists. The forwarded read gets there only if the primary refuses it early
 	// enough for a retry.
 	defer time.AfterFunc(time.Second, func() { primary.roles.SetLease(lease) }).Stop()
-	testenv.Must(t, read(n2.node.Load(), walstream.Position{}, successors.TXID, 9*time.Second))
-	testenv.Must(t, read(primary, successors, successors.TXID, time.Minute))
-}
-
-// After a failover has lost commits, a client can send a replication_index that no node has reached.
-func TestForwardedSQLKeepsItsStreamDespiteALostIndex(t *testing.T) {
-	dir := t.TempDir()
-	n1, _ := startPrimary(t, dir)
-	n2 := startNonvoter(t, dir, n1)
-	n2.waitFor("a copy", func() bool { return n2.state("app") == api.StateStreaming })
-	run := func(n *Node, baton string, stmt hrana.Stmt) string {
-		t.Helper()
-		pipeline, err := json.Marshal(hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "execute", Stmt: &stmt}}})
-		testenv.Must(t, err)
-		answer, err := n.SQL(t.Context(), httpapi.SQLRequest{Database: "app", Pipeline: pipeline})
-		testenv.Must(t, err)
-		var response hrana.Answer
-		testenv.Must(t, json.Unmarshal(answer.Body, &response))
-		if e := response.Results[0].Error; e != nil {
-			t.Fatalf("%s: %v", *stmt.SQL, e)
-		}
-		return *response.Baton
-	}
-	baton := run(n2.node.Load(), "", hrana.Stmt{SQL: new("CREATE TEMP TABLE scratch(v)")})
-	run(n1.node.Load(), baton, hrana.Stmt{SQL: new("SELECT * FROM scratch"), Index: "1000"})
+	testenv.Must(t, read(n2.node.Load(), walstream.Position{}, replicationIndex(successors), 9*time.Second))
+	testenv.Must(t, read(primary, successors, replicationIndex(successors), time.Minute))
 }
 
 // startSQLPrimary starts a primary with one database, named "app". The given shell script runs before the

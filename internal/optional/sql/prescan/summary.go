@@ -13,8 +13,7 @@ import (
 // Summary holds the properties of a pipeline (a client's list of SQL requests) that a node needs to route it.
 type Summary struct {
 	Baton string
-	// Seen is the highest transaction ID that the client says it has seen, or 0. It comes from the request's
-	// replication_index fields.
+	// Seen is the highest value of the request's replication_index fields, or 0.
 	Seen uint64
 	// The Writes field is true if a statement looks like a write. It is only a hint. The definite answer comes
 	// later, when SQLite prepares the statement.
