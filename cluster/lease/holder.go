@@ -100,18 +100,6 @@ func (h *Holder) Fresh(node string, now time.Duration) bool {
 // Heard returns the send time of the newest renewal that a node has granted, or zero if there is none.
 func (h *Holder) Heard(node string) time.Duration { return h.sent[node] }
 
-// RenewedAfter reports whether a quorum has granted renewals that were sent after the given time. A sole voter needs none.
-func (h *Holder) RenewedAfter(t time.Duration) bool {
-	granted := 0
-	for _, v := range h.voters {
-		if h.sent[v] > t {
-			granted++
-		}
-	}
-	renewed := h.Sole() || majority.Of(len(h.voters)).Reached(granted)
-	return renewed && !h.resigned
-}
-
 // Resign ends the lease permanently.
 func (h *Holder) Resign() { h.resigned = true }
 

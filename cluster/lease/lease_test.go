@@ -218,23 +218,3 @@ func TestTimingValidate(t *testing.T) {
 		}
 	}
 }
-
-func TestRenewedAfterNeedsAQuorumOfLaterRenewals(t *testing.T) {
-	h := NewHolder(1, "a", LevelLAN.Timing())
-	h.SetVoters([]string{"a", "b", "c"})
-	want := func(when string, renewed bool) {
-		t.Helper()
-		if got := h.RenewedAfter(time.Minute); got != renewed {
-			t.Errorf("%s: RenewedAfter() = %t, want %t", when, got, renewed)
-		}
-	}
-	h.Answered("a", time.Hour)
-	h.Answered("b", time.Minute)
-	h.Answered("replica", time.Hour)
-	h.Promised("c", 2*time.Hour)
-	want("with only this voter's later grant", false)
-	h.Responded("c", time.Minute+1)
-	want("with a second one", true)
-	h.Resign()
-	want("after the resignation", false)
-}

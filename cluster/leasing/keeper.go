@@ -392,18 +392,6 @@ type Lease struct {
 // Valid reports whether the primary may write now.
 func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
 
-// WatchRenewal returns a function that reports whether a quorum has granted a renewal that was sent after this call. That
-// proves that the primary was not isolated at the time of the call, which a valid lease does not.
-func (l Lease) WatchRenewal() (renewed func() bool) {
-	k, since := l.keeper, clock.Now()
-	return func() bool {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.untilLocked() // updates the voters
-		return k.holder.RenewedAfter(since)
-	}
-}
-
 // Until returns the lease's current expiry time, for comparison with time.Now. While a sole voter holds the
 // lease, that time is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }

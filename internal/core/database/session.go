@@ -21,7 +21,7 @@ type Session struct {
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
 	Ledger          *ledger.Ledger // numbers the transactions of all databases; may be nil
-	Unconfirmed     Unconfirmed    // the applications' recent commits that no sync has confirmed
+	Unconfirmed     Unconfirmed    // the applications' commits that no sync has confirmed
 	// Deltas, if not nil, reports whether the cluster has a read replica, which receives deltas.
 	Deltas func() bool
 	// Valid reports whether this node may still accept writes, which requires an unexpired lease. The guard, a

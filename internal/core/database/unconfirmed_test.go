@@ -27,13 +27,45 @@ func TestUnconfirmedForgetsConfirmedAndOldCommits(t *testing.T) {
 		if n := len(u.Recent(time.Now())); n != 2999 {
 			t.Errorf("%d unconfirmed commits, want 2999", n)
 		}
+		if n := len(u.Recent(time.Now().Add(time.Hour))); n != 2999 {
+			t.Errorf("%d old commits are unconfirmed while a quorum lacks them, want 2999", n)
+		}
+		stored := map[string]walstream.TXID{}
+		for i := range 3000 {
+			stored[fmt.Sprint(i)] = 5
+		}
+		u.Lag.Advance(stored, time.Now())
 		if recent := u.Recent(time.Now().Add(time.Millisecond)); len(recent) > 0 {
 			t.Errorf("%d old commits count as recent", len(recent))
 		}
-		if u.Recent(time.Now().Add(time.Second)); len(u.commits) > 0 {
+		if u.Recent(time.Now().Add(2 * time.Hour)); len(u.commits) > 0 {
 			t.Errorf("%d idle databases are still visited", len(u.commits))
 		}
 	})
+}
+
+func TestNewPrimaryInheritsOldCommitThatAQuorumMayLack(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		kind      walstream.Kind
+		committed walstream.TXID
+		sole      bool
+		want      int
+	}{
+		"on a quorum":           {walstream.KindPages, 5, false, 0},
+		"not on a quorum":       {walstream.KindPages, 4, false, 1},
+		"after a restart":       {walstream.KindPages, 0, false, 1},
+		"inherited twice":       {walstream.KindEpoch, 4, false, 1},
+		"idle before a restart": {walstream.KindEpoch, 0, false, 0},
+		"sole voter":            {walstream.KindPages, 0, true, 0},
+	} {
+		d, term := newTestNode(t).d, &Session{Epoch: 2, Sole: func() bool { return c.sole }}
+		d.Progress.SetSynced(1, c.committed)
+		NewPrimary(d, term).noteInherited(walstream.Header{Kind: c.kind, Post: dbtest.At(1, 5), Time: time.Now().Add(-time.Hour)})
+		if got := term.Unconfirmed.Recent(time.Now()); len(got) != c.want {
+			t.Errorf("%s: got %v, want %d commits", name, got, c.want)
+		}
+	}
 }
 
 // A new primary counts an application's last commit as unconfirmed, unless the database was idle.

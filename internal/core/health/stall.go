@@ -29,9 +29,12 @@ type Backlog struct {
 	DiskWork int64
 }
 
+// WorkTime returns how long the node may need for [Backlog.DiskWork].
+func (b Backlog) WorkTime() time.Duration { return time.Duration(b.DiskWork/diskRate) * time.Second }
+
 // patience returns how long the replica may go without progress.
 func (b Backlog) patience() time.Duration {
-	work := time.Duration(b.DiskWork/diskRate) * time.Second
+	work := b.WorkTime()
 	if b.Unconfirmed {
 		return unconfirmedAfter + work
 	}

@@ -85,6 +85,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 			r.Barrier.MarkDurable(h.Cluster.Self(), own.Positions)
 			last = own
 		}
+		r.Unconfirmed.Lag.NoteLogged(own.Positions, time.Now())
 		h.PublishSynced(r)
 		changed, nodes := h.Cluster.Changed(), h.Cluster.State().Nodes
 		for _, id := range h.followers.forgetFormer(nodes) {
@@ -162,6 +163,9 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 	// A wrong clock suspends archive retention, which an ephemeral replica must not cause.
 	if n := h.Cluster.State().Nodes[id]; resp.Clock != 0 && n.Name != "" && !n.Ephemeral {
 		h.Shared.Clock.Observe(n.Name, time.UnixMilli(resp.Clock))
+	}
+	if h.Cluster.IsVoter(id) {
+		r.Transfers.Report(id, resp.Advancing, time.Now())
 	}
 	r.Barrier.MarkDurable(id, h.followers.recordResponse(id, own.Positions, synced, resp, time.Now()))
 	h.PublishSynced(r)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 )
 
@@ -27,6 +28,8 @@ func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *q
 	session.upstream.Live.Heard(beat)
 	return func(own *quorum.Ends, resp *quorum.Response) {
 		primary, silent := session.exchange.answer(q.Heartbeat, own.Positions, resp, time.Now()), q.Silent || h.link.Silent()
+		var lacking []health.Backlog
+		votes := h.Cluster.IsVoter(h.Cluster.Self())
 		session.Each(func(f *database.Follower) {
 			name := f.Database.Name
 			if txid, ok := q.Synced[name]; ok {
@@ -41,9 +44,22 @@ func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *q
 				if silent {
 					f.Nudge()
 				}
+				if votes {
+					lacking = append(lacking, backlogOf(f.Database, now))
+				}
 			}
 		})
+		resp.Advancing = session.progress.observe(lacking, now)
 	}
+}
+
+// backlogOf describes a replica that lacks commits. After repeated failures, an attempt has to show progress.
+func backlogOf(d *database.Database, now time.Time) health.Backlog {
+	b, _ := d.Backlog(now)
+	if d.Stalled() {
+		b.DiskWork = 0
+	}
+	return b
 }
 
 // A follower that lags by more than lagWarning logs a warning, at most once per lagWarningInterval.

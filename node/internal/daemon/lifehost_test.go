@@ -37,6 +37,7 @@ type lifeHost struct {
 	disk     *lifeDisk
 
 	readOnlyKey  atomic.Bool  // the archive denies its writes
+	uploadRate   atomic.Int64 // limits each upload to the archive, in bytes per second, unless it is zero
 	secondDenied atomic.Bool  // the second destination denies all its requests
 	storeHangs   atomic.Bool  // its requests to the archive block whatever their context, as on a hung mount
 	probeWrites  atomic.Int32 // its attempts to create the object of a write test as a follower
@@ -248,6 +249,13 @@ func (s remoteStore) Put(ctx context.Context, key string, body store.Body, meta 
 	}
 	if l := s.process.host.life; l.uploadTime > 0 && !backoff.Sleep(ctx, l.uploadTime) {
 		return ctx.Err()
+	}
+	if rate := s.process.host.uploadRate.Load(); rate > 0 {
+		for part, sent := make([]byte, rate/10), int64(0); sent+rate/10 < body.Size(); sent += rate / 10 {
+			if _, err := body.ReadAt(part, sent); err != nil || !backoff.Sleep(ctx, time.Second/10) {
+				return errors.Join(err, ctx.Err())
+			}
+		}
 	}
 	err := s.request(ctx, func() error {
 		err := s.Store.Put(ctx, key, body, meta)

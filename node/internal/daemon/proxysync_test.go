@@ -288,17 +288,17 @@ func TestReadSucceedsIfItsCommitsOutliveTheTerm(t *testing.T) {
 	})
 }
 
-func TestSlowImportDelaysWritesButNotPages(t *testing.T) {
+func TestSlowImportDelaysRequestsThatOverlapCommits(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := openShop(t, proxy.Rules{}, thirdHost)
+		s := openIdleShop(t, proxy.Rules{}, thirdHost)
 		s.slowImport(40 * time.Second)
-		orders := []*shopVisit{s.send(s.primary, "POST /order"), s.send(s.hosts[1], "POST /order"), s.send(s.primary, "POST /page")}
-		s.wantWithin(500*time.Millisecond, time.Second, http.StatusOK, s.send(s.primary, "GET /order"))
+		visits := []*shopVisit{s.send(s.primary, "POST /order"), s.send(s.hosts[1], "POST /order"), s.send(s.primary, "POST /page"),
+			s.send(s.primary, "GET /order")}
 		s.pass(15 * time.Second) // the database now counts as stuck
-		orders = append(orders, s.send(s.primary, "POST /order"))
-		s.wantWithin(0, 400*time.Millisecond, http.StatusOK, s.send(s.primary, "GET /order"))
-		for _, order := range orders {
-			s.wantWithin(20*time.Second, time.Minute, http.StatusOK, order)
+		s.wantWithin(0, 100*time.Millisecond, http.StatusOK, s.send(s.primary, "GET /page"))
+		visits = append(visits, s.send(s.primary, "POST /order"), s.send(s.primary, "POST /page"), s.send(s.primary, "GET /order"))
+		for _, v := range visits {
+			s.wantWithin(20*time.Second, time.Minute, http.StatusOK, v)
 		}
 	})
 }
@@ -343,7 +343,7 @@ func TestWitnessWithOneHostDown(t *testing.T) {
 			s.hosts[c.down].crash(true)
 			s.want(c.want, s.send(left, "POST /order"))
 			s.want(c.want, s.send(left, "POST /order"), s.send(left, "POST /page"))
-			s.want(http.StatusOK, s.send(left, "GET /order"))
+			s.want(c.want, s.send(left, "GET /order"))
 			for _, h := range []*lifeHost{left, s.hosts[2]} {
 				if found := s.problems(h); !slices.ContainsFunc(found, saysOneCopy) {
 					s.fail("%s reports %+v, want that writes have one copy", h, found)
@@ -380,7 +380,7 @@ func TestVotingArchiveConfirmsRequestsWhileAHostIsDown(t *testing.T) {
 		s.pass(3 * time.Second)
 		s.want(http.StatusOK, s.send(s.primary, "POST /order"), s.send(s.primary, "GET /order"))
 
-		// The archive's long lease is still valid, but no renewal follows the commit.
+		// The archive's long lease is still valid, but no quorum gets the commit.
 		s.want(http.StatusBadGateway, s.send(s.isolate(), "GET /order"))
 	})
 }

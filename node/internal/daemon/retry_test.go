@@ -86,8 +86,8 @@ func (s *queueSite) stall() (resume func()) {
 }
 
 // While a host is down, the remaining follower stops storing one tenant's commits. Any request may have read those, so
-// no write is confirmed, but only until the first of them is old. Pages stay readable, even on an always-primary path.
-func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
+// no write is confirmed until that database counts as stalled. Pages stay readable, even on an always-primary path.
+func TestStuckTenantDelaysSyncedWritesOnlyBriefly(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newQueueSite(t)
 		s.commit()
@@ -96,20 +96,18 @@ func TestStuckTenantFailsSyncedWritesOnlyBriefly(t *testing.T) {
 
 		resume := s.stall()
 		s.want("GET", "right after the commit", http.StatusOK)
-		var requests sync.WaitGroup
-		requests.Go(func() { s.want("POST", "right after the commit", http.StatusBadGateway) })
-		time.Sleep(database.RetryWindow - time.Second)
-		requests.Go(func() { s.want("POST", "while the commit is recent", http.StatusBadGateway) })
-		time.Sleep(time.Second)
-		s.want("POST", "once the commit is old, although another request still waits for it", http.StatusOK)
-		requests.Wait()
+		began := time.Now()
+		s.want("POST", "right after the commit", http.StatusOK)
+		if took := time.Since(began); took < database.StuckAfter-time.Second {
+			t.Errorf("the write skipped the database after %v", took)
+		}
 
 		s.commit()
 		s.want("POST", "after another commit to the stuck database", http.StatusOK)
 
 		resume()
 		time.Sleep(time.Second)
-		time.AfterFunc(15*time.Second, s.stall()) // like a large import
+		time.AfterFunc(8*time.Second, s.stall())
 		s.want("POST", "when the tenant recovers during the wait", http.StatusOK)
 		s.wantOnMajority(s.leader, "queue")
 		if left := s.leader.node.Load().roles.Session().Unconfirmed.Recent(time.Now()); len(left) > 0 {
@@ -133,7 +131,7 @@ func TestOnlyProxiedDatabaseIsNeverSkipped(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newQueueSite(t, "queue")
 		s.stall()
-		s.commitFor(database.RetryWindow + time.Second)
+		s.commitFor(database.StuckAfter + time.Second)
 		s.want("PUT", "while the database is stuck", http.StatusBadGateway)
 	})
 }
@@ -149,7 +147,7 @@ func TestNoDatabaseIsSkippedWithoutAQuorum(t *testing.T) {
 		s.waitStable()
 		s.want("POST", "while both hosts run", http.StatusOK)
 		s.follower.stop()
-		s.commitFor(2 * database.RetryWindow)
+		s.commitFor(2 * database.StuckAfter)
 		s.want("PUT", "while the other host is down", http.StatusBadGateway)
 
 		s.restart(s.follower)
@@ -164,7 +162,7 @@ func TestOwnCommitToStuckDatabaseIsNotConfirmed(t *testing.T) {
 		s := newQueueSite(t)
 		s.leader.path = s.leader.cfg.Databases[1].Path // the application now writes to queue
 		s.stall()
-		s.commitFor(database.RetryWindow + time.Second)
+		s.commitFor(database.StuckAfter + time.Second)
 		s.want("PUT", "without a commit", http.StatusOK)
 		s.want("POST", "with a commit", http.StatusBadGateway)
 	})

@@ -112,8 +112,9 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 	}
 	h.builder, h.sweptAt, h.listed = voterlog.NewBuilder(voterlog.Config{
 		Log: h.TXLog, ID: vote.ID, Key: vote.Key,
-		From:     func(db string) walstream.Position { return h.tailStart(h.term, db) },
-		Archived: func(db string) walstream.Position { return h.archivedPosition(h.term, db) },
+		From:       func(db string) walstream.Position { return h.tailStart(h.term, db) },
+		Archived:   func(db string) walstream.Position { return h.archivedPosition(h.term, db) },
+		OnProgress: func(db string) { h.term.Transfers.Report(vote.ID, []string{db}, time.Now()) },
 		Snapshot: func(ctx context.Context, db string) (*walstream.Txn, func() error, error) {
 			return h.snapshotTxn(ctx, h.term, db)
 		},

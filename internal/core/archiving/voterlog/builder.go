@@ -44,7 +44,9 @@ type Config struct {
 	// secret, and "key" is the name of the object to create. The implementation must protect the secret with
 	// the archive's own encryption.
 	Publish func(ctx context.Context, key string, reader []byte) error
-	ID      string // the archive voter's ID
+	// OnProgress, if not nil, is called whenever the upload of a database gets further than before. It must not block.
+	OnProgress func(db string)
+	ID         string // the archive voter's ID
 	// Key encrypts the log records that are written to the object store.
 	Key []byte
 }
@@ -78,7 +80,8 @@ const (
 // Builder prepares each database's recent log records for the archive voter, an object store that counts toward
 // a two-host cluster's quorum. A Builder serves one term of a primary. It is safe for concurrent use.
 type Builder struct {
-	cfg Config
+	cfg      Config
+	progress uploadProgress
 
 	mu sync.Mutex
 	// The tails map lists each database's chunks of recent log records. [Builder.Prepare] adds a large chunk
@@ -109,12 +112,13 @@ func (m *Builder) Voter() string { return m.cfg.ID }
 // "held" argument lists the chunks that the voter already has.
 //
 // Canceling "term" aborts the work. Canceling ctx aborts only the wait for a concurrent call.
-func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
+func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) (err error) {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
 		return err
 	}
 	defer release()
+	defer func() { m.progress.end(db, err) }()
 	m.mu.Lock()
 	t, ok := m.tails[db]
 	m.mu.Unlock()
@@ -282,8 +286,8 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 		return part, err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return m.cfg.Put(ctx, part.Object, store.Bytes(sealed)) })
-	group.Go(func() error { return m.cfg.Put(ctx, part.Copy, store.Bytes(restoreCopy)) })
+	group.Go(func() error { return m.cfg.Put(ctx, part.Object, watchedBody{store.Bytes(sealed), m, db}) })
+	group.Go(func() error { return m.cfg.Put(ctx, part.Copy, watchedBody{store.Bytes(restoreCopy), m, db}) })
 	return part, group.Wait()
 }
 

@@ -85,6 +85,8 @@ type Response struct {
 	Partial bool `json:"partial,omitempty"`
 	// Resend asks for all positions in the next heartbeat, because [Echo.Changed] did not suffice.
 	Resend bool `json:"resend,omitempty"`
+	// Advancing lists, in response to a heartbeat, the databases that lack commits and are making progress; see [Transfers].
+	Advancing []string `json:"advancing,omitempty"`
 	Inventory
 }
 

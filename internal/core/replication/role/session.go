@@ -15,6 +15,8 @@ type Session struct {
 	Ctx     context.Context // canceled when the term ends
 	End     func(why error) // ends the term early, so that another node can take over
 	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
+	// Transfers shows which voters are receiving the commits that they lack.
+	Transfers quorum.Transfers
 	// Silent reports whether a node has not renewed the lease for so long that callers should not wait for it.
 	Silent func(node string) bool
 	First  *FirstWrite
