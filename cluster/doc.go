@@ -37,6 +37,8 @@
 //     (package promote). The wait normally lasts at most a few seconds. If the responding voters need a
 //     witness to form a quorum, that primary may have the only copy of some commits. The wait then lasts until
 //     the primary returns or an operator removes it (lastprimary.go).
+//   - While the replicated state records writes that were confirmed with one copy, a candidate waits in the same way
+//     for a node that has them, even if it was present (onecopy.go).
 //   - Nodes do not try to replace a primary that can still renew its lease. The exceptions are a switchover and
 //     the expiry of Raft's own timeouts.
 //   - Voters change one at a time, and only while the primary holds the lease, so the quorums of two

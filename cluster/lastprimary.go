@@ -86,6 +86,7 @@ func (d *candidate) probeLastPrimary(ctx context.Context) bool {
 //     contact with the primary when its writes stopped.
 //   - Likewise, but the quorum needs a witness, which stores no databases: no timeout, because any number of
 //     commits could be missing. The exception is a term that the witness knows to have been brief; see package promote.
+//   - No responding node is known to have the writes that were confirmed with one copy: no timeout.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer, reachable <-chan bool) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c
@@ -105,7 +106,7 @@ func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positio
 	}
 	if !present {
 		wait = max(wait, member.StartTogether-time.Since(c.opened))
-	} else if wait <= 0 {
+	} else if wait <= 0 && !d.missesConfirmed(answers) {
 		return answers, nil
 	}
 	waiting, forgo := context.WithCancel(ctx)
@@ -114,7 +115,8 @@ func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positio
 	defer limit.Stop()
 	defer c.setAwaited(nil)
 	for warned := false; !slices.ContainsFunc(answers, has); {
-		timeout, alone := limit.C, !c.presence.Present(d.timeline, d.sustained.Load()) && !d.replicasFormQuorum(answers)
+		missedTerm := !c.presence.Present(d.timeline, d.sustained.Load()) && !d.replicasFormQuorum(answers)
+		timeout, alone := limit.C, missedTerm || d.missesConfirmed(answers)
 		if alone {
 			timeout = nil
 		}

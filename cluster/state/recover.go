@@ -63,6 +63,9 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.recoverRotation()
 	// Resume automatic failover, because pausing it could prevent this node's promotion.
 	next.Paused = nil
+	if s.OneCopy != nil { // the recovery gives up the writes that this node lacks
+		next.OneCopy = &OneCopy{}
+	}
 	// The cluster may have an archive voter, a tie-breaking vote kept in object storage. Forget that voter's ID
 	// and key. The removed members may still be running and using the voter, and the recovered cluster must not
 	// share a vote with them.
