@@ -139,10 +139,9 @@ func TestStrictProxyConfirmsNoRetryWithOneCopy(t *testing.T) {
 	})
 }
 
-// Only a missing host lets one copy suffice. A follower that is present but stalled does not.
 func TestRetryFailsWhileItsFirstAttemptLacksAQuorum(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := openIdleShop(t, proxy.Rules{}, aWitness)
+		s := openIdleShop(t, proxy.Rules{Sync: true}, aWitness)
 		t.Cleanup(s.hosts[1].node().databases.Known("app").LockContent())
 		s.exec("INSERT INTO orders VALUES('the follower logs this commit, and then blocks')")
 		s.pass(time.Second)

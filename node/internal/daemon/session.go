@@ -27,6 +27,7 @@ func (n *Node) newSession(ctx context.Context, end func(), r cluster.PrimaryTerm
 		Session: n.newDatabaseSession(r, publisher, first.Record, endBecause)}
 	// The barrier and the archiver refer to the session, so they are built last.
 	current.Barrier = n.newBarrier(current, r)
+	current.OneCopy = n.newOneCopy(current, r)
 	var err error
 	if current.Archiver, err = n.archives().NewArchiver(current); err != nil {
 		n.log.Error("cannot start the archiver; this node will not archive during this term as primary",

@@ -5,13 +5,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/majority"
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
+	"github.com/lsnode/lsnode/internal/core/replication/onecopy"
+	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -111,4 +115,23 @@ func (n *Node) missingReplicas(silent func(id string) bool, have, voters []strin
 	}
 	slices.Sort(unreachable)
 	return unreachable
+}
+
+// newOneCopy returns the part of a term's session that confirms writes with one copy. The session needs its barrier.
+func (n *Node) newOneCopy(current *role.Session, r cluster.PrimaryTerm) *onecopy.Term {
+	return onecopy.New(onecopy.Config{
+		Cluster: n.cluster, Term: r, Barrier: current.Barrier, Followers: n.heartbeats, Exits: &current.Exited, Logger: n.log,
+		Stuck: func(db string) bool { return current.Unconfirmed.Lag.Stuck(db, time.Now()) },
+	})
+}
+
+// oneCopyStatus describes the record of writes that were confirmed with one copy.
+func (n *Node) oneCopyStatus() (record status.OneCopy) {
+	s := n.cluster.State()
+	for _, m := range s.Members() {
+		if !m.Witness && s.LacksConfirmed(m.ID) && n.cluster.IsVoter(m.ID) {
+			record.Holder, record.Lacking = n.cluster.NameOf(s.Primary.Node), append(record.Lacking, m.Name)
+		}
+	}
+	return record
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/replication/onecopy"
 	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 )
 
@@ -22,6 +23,9 @@ type Session struct {
 	First  *FirstWrite
 	Began  time.Time
 	Exits  atomic.Int64 // counts the voters' announcements of their exit
+
+	OneCopy *onecopy.Term // confirms writes with one copy beside a witness
+	Exited  onecopy.Exits // the voters that have exited while a quorum keeps running
 
 	// opened records that this primary has finished making its databases writable. It stays set for the term.
 	opened atomic.Bool
