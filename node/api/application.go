@@ -36,7 +36,35 @@ type Application struct {
 	Error    string           `json:"error,omitempty"`    // the last failure, or why the health check fails
 	// Warning is set if "lsnode once" may have skipped migrations when this process started, or may repeat a script.
 	Warning string `json:"warning,omitempty"`
+	// Deploy is set in the state ApplicationRestarting.
+	Deploy *Deploy `json:"deploy,omitempty"`
 }
+
+// Deploy describes the deploy that is in progress on a node.
+type Deploy struct {
+	Step  DeployStep `json:"step"`
+	Since time.Time  `json:"since"` // when the step began; a migration counts from the release's start
+	// Serving means that a healthy release is running, and WritesHeld that writes nevertheless wait for a migration.
+	Serving    bool `json:"serving,omitempty"`
+	WritesHeld bool `json:"writes_held,omitempty"`
+	// PID and Error are the process and the last failed health check of a new release that runs beside the previous one.
+	PID   int    `json:"pid,omitempty"`
+	Error string `json:"error,omitempty"`
+}
+
+// DeployStep is a step of a deploy, in words for display.
+type DeployStep string
+
+// The steps of a deploy, in their order. A deploy skips those that do not apply.
+const (
+	DeployWaiting        DeployStep = "waiting for an earlier migration"
+	DeployStoppingWorker DeployStep = "stopping the job worker"
+	DeployDraining       DeployStep = "waiting for the running requests"
+	DeployStarting       DeployStep = "starting the new release"
+	DeployMigrating      DeployStep = "running the command of lsnode once"
+	DeployStartingWorker DeployStep = "starting the job worker"
+	DeployRetiring       DeployStep = "stopping the previous release"
+)
 
 // RestartApp is a request to restart the application.
 type RestartApp struct {
@@ -60,8 +88,10 @@ type RestartStep struct {
 	Text   string `json:"text,omitempty"`
 	Output string `json:"output,omitempty"` // the last output of an application that has failed
 	// Seconds is how long the restart took on one node, and is set only if Step is RestartHealthy. It runs from
-	// when lsnode's proxy began draining requests until the application was healthy.
+	// when lsnode began to replace the application until the application was healthy.
 	Seconds float64 `json:"seconds,omitempty"`
+	// Kept is set with RestartFailed if the new release has failed beside the previous one, whose settings Node has kept.
+	Kept bool `json:"kept,omitempty"`
 }
 
 // RestartApp restarts the application that the nodes run with --exec. It passes each intermediate step to the

@@ -24,6 +24,7 @@ type Once struct {
 	// Retry runs the command again even if an earlier, unsuccessful attempt changed the databases.
 	Retry     bool
 	UnderExec bool // the caller is part of the application that the node runs with --exec
+	Group     int  // with UnderExec, the process group of the release that calls; 0 if unknown
 	Promote   bool // with UnderExec, make this node primary if no host has attempted the task
 	// EveryDeploy runs a successful command again after a change of Dir, and after "lsnode restart-app".
 	EveryDeploy bool
@@ -111,6 +112,7 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 	query := url.Values{"id": {req.ID}, "command": {req.Command}, "digest": {req.Digest}, "db": req.Databases,
 		"retry": {strconv.FormatBool(req.Retry)}}
 	if req.UnderExec {
+		query.Set("group", strconv.Itoa(req.Group))
 		query.Set("exec", "true")
 	}
 	if req.Promote {

@@ -18,7 +18,8 @@ func (c *statusCollector) describeApplication(d func(name, help string, labels .
 func (c *statusCollector) collectApplication(st api.Status, set gauges) {
 	for process, app := range map[string]*api.Application{"exec": st.Application, "exec-primary": st.JobWorker} {
 		if app != nil && app.State != api.ApplicationStopped {
-			set(c.applicationUp, boolToFloat(app.State == api.ApplicationRunning), process)
+			servesInDeploy := process == "exec" && app.Deploy != nil && app.Deploy.Serving
+			set(c.applicationUp, boolToFloat(app.State == api.ApplicationRunning || servesInDeploy), process)
 			set(c.applicationFailures, float64(app.Failures), process)
 		}
 	}

@@ -123,6 +123,9 @@ func (l *list) settings() {
 		switch d.Setting {
 		case "exec", "exec-dir":
 			remedy = "they have different releases, so deploy to all hosts"
+			if slices.ContainsFunc(l.Nodes, deploys) {
+				remedy = "a deploy is in progress"
+			}
 		case "exec-on":
 			remedy = "a follower with --exec-on always serves reads from its own copy of the application, so use the same value on all voters"
 		case "nats":
@@ -136,6 +139,11 @@ func (l *list) settings() {
 		func(n api.Node) bool { return slices.Contains(s.CannotArchive, n.Name) })
 	l.nodes(health.KindUnknown, "", "settings not compared: no report from %s (just started)",
 		func(n api.Node) bool { return n.Alive && slices.Contains(s.Unreported, n.Name) })
+}
+
+// deploys reports whether a deploy is in progress on a node.
+func deploys(n api.Node) bool {
+	return n.Application == api.ApplicationRestarting || n.JobWorker == api.ApplicationRestarting
 }
 
 // missingEffects says what happens while a host without the flag is primary.

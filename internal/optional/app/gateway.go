@@ -74,7 +74,7 @@ func (p *Proxies) recordWrite(proxy int, epoch uint64, status int) {
 	}
 	if p.gateways[proxy].record(epoch, status, time.Now()) {
 		p.Shared.Logger.Error("every write request gets status 502 from the proxy's target; "+gatewayRemedy,
-			"target", p.Config.Proxies[proxy].Target)
+			"target", p.app.target(proxy))
 	}
 }
 
@@ -83,7 +83,7 @@ func (p *Proxies) recordWrite(proxy int, epoch uint64, status int) {
 func (p *Proxies) badGateways() (addresses []string) {
 	for i := range p.gateways {
 		if p.gateways[i].failing(p.app.epoch(), time.Now()) {
-			addresses = append(addresses, p.Config.Proxies[i].Target)
+			addresses = append(addresses, p.app.target(i))
 		}
 	}
 	return addresses

@@ -66,18 +66,20 @@ func (a *attempt) startStream(resp *http.Response) {
 	}
 }
 
-// closeOnDrain lets [Proxy.Drain] close a stream of the local application. One that may end by itself gets until
+// closeOnDrain lets [Proxy.Drain] and [Proxy.Switch] close a stream of the local application. One that may end by itself gets until
 // the drain's deadline.
 func (a *attempt) closeOnDrain(resp *http.Response) {
-	drained := a.drained
+	drained, retired := a.drained, a.release.retiring
 	if safe(resp.Request.Method) && endless(resp) || resp.StatusCode == http.StatusSwitchingProtocols {
 		a.uncount()
 	} else {
-		drained = a.delivery.p.drainExpired.Next()
+		drained, retired = a.delivery.p.drainExpired.Next(), a.release.retired
 	}
 	go func() {
 		select {
 		case <-drained:
+			a.cancel(nil)
+		case <-retired:
 			a.cancel(nil)
 		case <-resp.Request.Context().Done():
 		}

@@ -34,12 +34,15 @@ type execOnceHost struct{ onceHost }
 // role.
 //
 // The boolean result reports whether a task such as a migration may start now. It is false until the databases
-// are writable. It is also false while a promotion has yet to restart the application, because that restart
+// are writable. It is also false while a promotion or a failed deploy has yet to stop the application, because that
 // would interrupt the task.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
-	return epoch, over, ok && h.app.CanWrite(epoch)
+	return epoch, over, ok && h.app.MayMigrate(epoch)
 }
+
+// HoldWrites implements [once.Host].
+func (h execOnceHost) HoldWrites(ctx context.Context) (end func()) { return h.proxies.HoldWrites(ctx) }
 
 // PrimaryCalls implements [once.Host].
 func (h execOnceHost) PrimaryCalls() []once.Call { return h.app.PrimaryCalls() }

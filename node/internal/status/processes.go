@@ -37,10 +37,14 @@ func (f *findings) process(name string, p *api.Application, remedy string, now t
 		return
 	}
 	reason := when(p.Error != "", ": %s", p.Error)
+	since := p.Since
+	if d := p.Deploy; d != nil && d.Since.After(since) { // the previous release may have started long ago
+		since = d.Since
+	}
 	switch {
 	case p.State == api.ApplicationFailing || app.FailsRepeatedly(*p):
 		f.add(health.KindApplication, false, remedy, "the %s is failing on %s%s", name, f.node, reason)
-	case p.State != api.ApplicationRunning && !p.Since.IsZero() && now.Sub(p.Since) > maxStarting:
+	case p.State != api.ApplicationRunning && !p.Since.IsZero() && now.Sub(since) > maxStarting:
 		f.add(health.KindApplication, true, processRemedy, "the %s is still %s on %s%s", name, p.State, f.node, reason)
 	}
 }

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/internal/optional/app/rollout"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -21,6 +23,7 @@ type restartAppCmd struct {
 func (restartAppCmd) Help() string {
 	return `Each node rereads --exec, --exec-primary, --exec-dir, --exec-env-file and --exec-health from its configuration file. ` +
 		`The proxy drains each application, and holds or reroutes requests until it is healthy. ` +
+		`With two ports in --proxy, the previous release serves until then. ` +
 		`The command stops at the first failure and prints the application's last output.`
 }
 
@@ -86,7 +89,15 @@ func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, 
 		return a.request(f, 0, func(context.Context) error { return fmt.Errorf("restart the application: %w", err) })
 	case end.Step == api.RestartDone:
 		return nil
-	case end.Output == "":
+	case end.Kept:
+		return rollout.KeptError{Err: restartFailure(end)}
+	}
+	return restartFailure(end)
+}
+
+// restartFailure returns the error for the final step of a failed restart.
+func restartFailure(end api.RestartStep) error {
+	if end.Output == "" {
 		return fmt.Errorf("restart the application: %s", printableLines(end.Text))
 	}
 	output := printableLines(strings.TrimRight(strings.ReplaceAll(end.Output, "\r\n", "\n"), "\n"))
@@ -117,4 +128,26 @@ func writeApplication(b *strings.Builder, p palette, name string, app *api.Appli
 	if app.Warning != "" {
 		fmt.Fprintf(b, "warning: %s\n", printableError(app.Warning))
 	}
+}
+
+// writeDeploy writes the step of the deploy that is in progress on the node, if there is one.
+func writeDeploy(b *strings.Builder, st api.Status) {
+	d := cmp.Or(st.Application, st.JobWorker, &api.Application{}).Deploy
+	if d == nil {
+		return
+	}
+	fmt.Fprintf(b, "\ndeploy: %s, since %s", printable(string(d.Step)), localTime(d.Since.Format(time.RFC3339)))
+	if d.PID != 0 {
+		fmt.Fprintf(b, ", pid %d", d.PID)
+	}
+	switch {
+	case d.Serving && d.WritesHeld:
+		b.WriteString("; the previous release serves reads, and writes wait")
+	case d.Serving && d.PID != 0:
+		b.WriteString("; the previous release serves")
+	}
+	if d.Error != "" {
+		fmt.Fprintf(b, "; last health check: %s", printableError(d.Error))
+	}
+	b.WriteByte('\n')
 }

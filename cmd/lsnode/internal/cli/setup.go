@@ -29,7 +29,7 @@ type setupCmd struct {
 	OrJoin       bool     `help:"Without --peers, join the archive's cluster if it is running. One command then suits every host, even one that lost its disk." group:"Backup:"`
 
 	User     string   `help:"Run the node as this user, which must be the application's. Default: unchanged, or lsnode." placeholder:"USER"`
-	Port     []string `help:"Proxy PORT (default 80) to the application on local port APP. Short for --proxy; repeatable." placeholder:"[PORT=]APP" sep:"none"`
+	Port     []string `help:"Proxy PORT (default 80) to the application on local port APP, or on two such as 3000-3001. Short for --proxy; repeatable." placeholder:"[PORT=]APP" sep:"none"`
 	Env      string   `help:"Add the variables in this .env file, such as archive credentials, to the service's environment. LSNODE_TOKEN in the file sets the cluster token. Use - for standard input." placeholder:"FILE"`
 	Writable []string `help:"Create this directory for the application, and allow writes to it even under /home, /root, /etc or /usr. Repeatable; replaces the previous list. Database directories are always allowed." placeholder:"DIR" sep:"none"`
 	Check    bool     `help:"Check the settings, the peers and the archive credentials. Name the settings that would change and what would restart, and change nothing."`

@@ -123,6 +123,14 @@ func (v view) deploy(ctx context.Context, p servicePlan) (restarted bool, err er
 // restartApplication installs a release, and restarts the application on the local node. Backups of the previous release stay
 // on disk until [host.finishDeploy]. After an interruption, they tell the next setup to deploy although the files look up to date.
 func (d *deployment) restartApplication(r release) (restarted bool, err error) {
+	if err := d.writeRelease(r); err != nil {
+		return false, err
+	}
+	return d.cli.RestartApp(d.planned.config.DataDir, api.RestartApp{Node: d.node, Timeout: deployTimeout})
+}
+
+// writeRelease writes a release's files, and the backups of the previous one.
+func (d *deployment) writeRelease(r release) error {
 	p := d.planned
 	backup := p.configFile.WithText(d.previous.config)
 	backup.Path = d.path(servicePrevious)
@@ -135,10 +143,10 @@ func (d *deployment) restartApplication(r release) (restarted bool, err error) {
 	}
 	for _, f := range files {
 		if err := f.Write(); err != nil {
-			return false, err
+			return err
 		}
 	}
-	return d.cli.RestartApp(p.config.DataDir, api.RestartApp{Node: d.node, Timeout: deployTimeout})
+	return nil
 }
 
 // restartNode installs a release's configuration on a node that exits too soon to restart its application.

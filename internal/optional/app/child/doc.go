@@ -22,5 +22,8 @@
 //   - [Child.Restart] has deployed a new version, and [Child.Confirm] has not yet declared it healthy. The
 //     restart uses back-off.
 //
+// A deploy can instead start its release as a [Spare] beside the application, and then exchange the two with [Child.Swap]. If
+// the application exits before that, it is restarted only once the spare has failed.
+//
 // This package does not check whether the application is healthy.
 package child

@@ -24,7 +24,9 @@ func (c *Child) noteRefusal(refused proctree.Table, s syscall.Signal) {
 		return
 	}
 	c.config.Logger.Error(err.Error()+"; "+proctree.RefusalRemedy, "signal", unix.SignalName(s))
-	all := c.refused.StillRunning()
-	maps.Copy(all, refused)
-	c.set(func() { c.refused = all })
+	c.set(func() {
+		all := c.refused.StillRunning()
+		maps.Copy(all, refused)
+		c.refused = all
+	})
 }

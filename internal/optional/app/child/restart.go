@@ -114,10 +114,11 @@ func (c *Child) Confirm(run uint64) {
 type exitCause int
 
 const (
-	exited   exitCause = iota // the application exited on its own, or could not be started
-	stopped                   // the application was told to stop
-	signaled                  // a signal that the node forwarded to the application ended it
-	recycled                  // the application exited in order to be restarted; see Config.Recycles
+	exited    exitCause = iota // the application exited on its own, or could not be started
+	stopped                    // the application was told to stop
+	signaled                   // a signal that the node forwarded to the application ended it
+	recycled                   // the application exited in order to be restarted; see Config.Recycles
+	displaced                  // the application exited beside a new release on trial; see [Child.noteDisplaced]
 )
 
 // finished reports whether a process that has exited after the given time has done its work. A command that exits at once

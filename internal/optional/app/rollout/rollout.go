@@ -49,6 +49,12 @@ const (
 // ErrStarting is returned by a [Cluster] for a node that serves no restart requests yet.
 var ErrStarting = errors.New("lsnode is still starting there; retry")
 
+// KeptError is the error of a deploy whose result has [Result].Kept.
+type KeptError struct{ Err error }
+
+// Error implements the error interface.
+func (e KeptError) Error() string { return e.Err.Error() }
+
 // Host is a member of the cluster.
 type Host struct {
 	ID, Name string
@@ -82,6 +88,8 @@ type Result struct {
 	// Warning is set if the health check has passed without evidence that the application works, or if the migration
 	// of an earlier release has failed.
 	Warning string `json:"warning,omitempty"`
+	// Kept is set with Error if the new release has failed beside the previous one, so that the node's settings are unchanged.
+	Kept bool `json:"kept,omitempty"`
 	// Stopping means that the node was shutting down, so an error says nothing about the application.
 	Stopping bool `json:"stopping,omitempty"`
 	// Calls holds the restarted application's "lsnode once" calls that identify their release by a checksum.
@@ -151,7 +159,7 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 		}
 		if result := r.restart(ctx, h, req.Timeout); result.Error != "" {
 			end := failure("%s: %s%s", h.Name, result.Error, notRestarted(slices.Concat(targets[i+1:], down)))
-			end.Node, end.Output = h.Name, result.Output
+			end.Node, end.Output, end.Kept = h.Name, result.Output, result.Kept
 			return end
 		}
 	}

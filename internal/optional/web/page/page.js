@@ -90,12 +90,23 @@ function summarise() {
   if (down.length) parts.push(`${new Intl.ListFormat("en").format(down)} ${down.length === 1 ? "is" : "are"} down.`);
   else if (alive < st.nodes.length) parts.push(`${alive} of ${st.nodes.length} nodes are alive.`);
   else parts.push(alive === 1 ? "It is the only node." : `All ${alive} nodes are alive.`);
+  parts.push(...deploySummary(st));
   if (problems.length && !down.length) parts.push(`${plural(problems.length, "problem")} ${problems.length === 1 ? "needs" : "need"} attention.`);
   const bad = stopped || !st.primary || st.disks.some((d) => d.error) || st.nodes.some((n) => n.name === st.primary && n.application === "failing");
   set($("summary"), parts.join(" "), bad ? "bad" : problems.length + notices.length ? "warn" : "ok");
   const items = [...findingItems(problems, "Problem", "bad"), ...findingItems(notices, "Notice", "warn")];
   // Replacing equal items would clear the selection while the operator copies a command.
   if (items.map((e) => e.textContent).join("") !== $("findings").textContent) $("findings").replaceChildren(...items);
+}
+
+// deploySummary returns a sentence on the deploys in progress, if there are any. A node knows only the step of its own.
+function deploySummary(st) {
+  const own = (st.application || st.job_worker || {}).deploy;
+  const others = st.nodes.filter((n) => n.name !== st.node && [n.application, n.job_worker].includes("restarting")).map((n) => n.name);
+  return [
+    ...(own ? [`A deploy is running on ${st.node}: ${own.step}${own.writes_held ? ", while writes wait" : ""}.`] : []),
+    ...(others.length ? [`A deploy is running on ${new Intl.ListFormat("en").format(others)}.`] : []),
+  ];
 }
 
 // writesStopped reports whether the voters have no primary, or this node can find none.
