@@ -21,7 +21,7 @@ func serveSequentially(t *testing.T, n *fakeNode, perConn int) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	t.Cleanup(func() { ln.Close() })
-	n.proxy.cfg.Route.Target = ln.Addr().String()
+	n.proxy.Switch(ln.Addr().String())
 	go func() {
 		for number := 1; ; number++ {
 			conn, err := ln.Accept()
