@@ -10,7 +10,7 @@
 // The socket is next to the database file, and any user who can read that file can connect. There are no tokens
 // and no configuration. The socket remains when the node stops: a socket without a listener means that commits
 // cannot be confirmed, while a missing socket means that the database is not replicated. A node without --extension
-// has no sockets, so it records its databases instead, and their commits fail; see [Unserved].
+// has no sockets, so it marks its databases instead, and their commits fail; see [Unserved].
 //
 // A bookmark is a string that identifies a commit. A request is one line, whose last word is a timeout in
 // milliseconds:

@@ -5,11 +5,8 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
@@ -17,33 +14,35 @@ import (
 )
 
 const (
-	// unservedPrefix starts the name of a record's extended attribute. It and the two patterns must match unserved.c.
-	unservedPrefix = "user.lsnode.unserved."
-	tenants        = "*"  // the databases in a directory
-	nestedTenants  = "**" // the databases in a directory and its subdirectories
+	// These patterns take the place of a file name. They must match unserved.c.
+	tenants       = "*"  // the databases in a directory
+	nestedTenants = "**" // the databases in a directory and its subdirectories
 
-	// refreshInterval is how often the records are checked, because a directory can be replaced at any time.
+	// refreshInterval is how often the locks are checked, because a directory can be replaced at any time.
 	refreshInterval = 10 * time.Second
 )
 
-// Unserved records which files a node replicates without --extension. Such a file has no socket, so lsnode.so would
+// Unserved marks the files that a node replicates without --extension. Such a file has no socket, so lsnode.so would
 // otherwise take it for an unreplicated database, and report success for commits that a failover can lose.
 //
-// A record is an extended attribute of the file's directory. It therefore adds no file, and covers a database that does not
-// exist yet. All tenants share one record, because a directory has little room for attributes. The value is the directory's
-// inode number, which is the same under another mount point, as in the application's container, but differs in a copy.
+// A mark is a read lock on one byte of the file's directory, which the file's name selects. It therefore adds no file, needs
+// neither disk space nor extended attributes, and covers a database that does not exist yet. It is visible under another
+// mount point, as in the application's container, but not in a copy of the directory. All tenants share one mark, which thus
+// covers future ones. The marks end with the process, when a node that can be replaced or its guard fences the databases.
 //
 // Unserved is not safe for concurrent use.
 type Unserved struct {
-	set *catalog.Set
-	// recorded holds the paths that need a record. A path may end in one of the patterns.
-	recorded map[string]bool
+	set    *catalog.Set
+	locks  map[string]*dirLocks // by directory
+	failed map[string]bool      // the directories whose last error has been logged
 }
 
-// NewUnserved returns an Unserved that has recorded nothing yet.
-func NewUnserved(set *catalog.Set) *Unserved { return &Unserved{set: set} }
+// NewUnserved returns an Unserved that has marked nothing yet.
+func NewUnserved(set *catalog.Set) *Unserved {
+	return &Unserved{set: set, locks: map[string]*dirLocks{}}
+}
 
-// Run keeps the records up to date until ctx is canceled, and leaves them in place.
+// Run keeps the marks up to date until ctx is canceled, and leaves them in place.
 func (u *Unserved) Run(ctx context.Context) error {
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
@@ -61,52 +60,70 @@ func (u *Unserved) Run(ctx context.Context) error {
 	}
 }
 
-// Reconcile records the node's databases, and removes the records of those that it no longer replicates.
+// Reconcile marks the node's databases, and unmarks those that it no longer replicates.
 func (u *Unserved) Reconcile() {
-	wanted := replicatedPaths(u.set)
-	for path := range u.recorded {
-		if !wanted[path] {
-			removeRecord(path)
+	failed := map[string]bool{}
+	for dir, err := range u.mark(replicatedPaths(u.set)) {
+		if failed[dir] = true; !u.failed[dir] {
+			u.set.Shared.Logger.Warn("cannot lock a directory, so lsnode.so would not notice there that this node lacks --extension; "+
+				"set that flag if an application loads lsnode.so", "directory", dir, "error", err)
 		}
 	}
-	for path := range wanted {
-		err := writeRecord(path)
-		// Most nodes have no application that loads lsnode.so, so a file system without attributes deserves no warning.
-		if isNew := !u.recorded[path]; isNew && err != nil && !errors.Is(err, fs.ErrNotExist) {
-			u.set.Shared.Logger.Debug("cannot record for lsnode.so that this node lacks --extension", "path", path, "error", err)
-		}
-	}
-	u.recorded = wanted
+	u.failed = failed
 }
 
-// Remove removes the records, so that a host that no longer runs a node behaves like a developer's machine. Call it after
-// the databases are closed. Only a sole voter leaves them writable then, and it has no failover that could lose a commit.
-// A nil Unserved does nothing.
+// mark marks exactly the given paths, which may end in a pattern. It returns the errors by directory. A directory that does
+// not exist yet is no error.
+func (u *Unserved) mark(paths []string) map[string]error {
+	wanted := map[string]map[string]bool{}
+	for _, path := range paths {
+		dir := filepath.Dir(path)
+		if wanted[dir] == nil {
+			wanted[dir] = map[string]bool{}
+		}
+		wanted[dir][filepath.Base(path)] = true
+	}
+	errs := map[string]error{}
+	for dir, names := range wanted {
+		if u.locks[dir] == nil {
+			u.locks[dir] = &dirLocks{path: dir}
+		}
+		if err := u.locks[dir].hold(names); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			errs[dir] = err
+		}
+	}
+	for dir, locks := range u.locks {
+		if wanted[dir] == nil {
+			locks.close()
+			delete(u.locks, dir)
+		}
+	}
+	return errs
+}
+
+// Remove removes the marks, so that a program whose embedded node has stopped behaves as on a developer's machine. Call it
+// after the databases are closed. Only a sole voter leaves them writable then, and it has no failover that could lose a
+// commit. A nil Unserved does nothing.
 func (u *Unserved) Remove() {
-	if u == nil {
-		return
+	if u != nil {
+		u.mark(nil)
 	}
-	for path := range u.recorded {
-		removeRecord(path)
-	}
-	u.recorded = nil
 }
 
-// replicatedPaths returns the paths that a node without --extension records.
-func replicatedPaths(set *catalog.Set) map[string]bool {
-	paths := map[string]bool{}
+// replicatedPaths returns the paths that a node without --extension marks.
+func replicatedPaths(set *catalog.Set) (paths []string) {
 	cfg := set.Config
 	switch {
 	case cfg.DBDir != "" && cfg.DBDirNested:
-		paths[filepath.Join(cfg.DBDir, nestedTenants)] = true
+		paths = append(paths, filepath.Join(cfg.DBDir, nestedTenants))
 	case cfg.DBDir != "":
-		paths[filepath.Join(cfg.DBDir, tenants)] = true
+		paths = append(paths, filepath.Join(cfg.DBDir, tenants))
 	}
 	tenantDir := cfg.DBDir + string(filepath.Separator)
 	for _, name := range set.Names() {
 		path, known := set.Registry.Lookup(name)
 		if known && !(set.IsTenant(name) && strings.HasPrefix(path, tenantDir)) {
-			paths[filePath(set, name, path)] = true
+			paths = append(paths, filePath(set, name, path))
 		}
 	}
 	return paths
@@ -121,44 +138,7 @@ func filePath(set *catalog.Set, name, path string) string {
 	return path
 }
 
-// removeStaleRecords removes the records that a killed node without --extension has left.
-func removeStaleRecords(set *catalog.Set) {
-	for path := range replicatedPaths(set) {
-		removeRecord(path)
-	}
-}
-
-// Release makes lsnode.so treat a database file as unreplicated. It removes the file's socket, and any record that covers
-// the file. A running node renews the record of its tenants.
+// Release removes the socket of a database file, so that lsnode.so treats the file as unreplicated.
 func Release(database string) error {
-	file, err := filepath.Abs(symlink.Resolve(database))
-	if err != nil {
-		return err
-	}
-	removeRecord(file)
-	removeRecord(filepath.Join(filepath.Dir(file), tenants))
-	for dir := filepath.Dir(file); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		removeRecord(filepath.Join(dir, nestedTenants))
-	}
-	return errors.Join(Remove(database), Remove(file))
-}
-
-// writeRecord records a path, unless the record is already correct.
-func writeRecord(path string) error {
-	dir, attribute := filepath.Dir(path), unservedPrefix+filepath.Base(path)
-	var info unix.Stat_t
-	if err := unix.Stat(dir, &info); err != nil {
-		return err
-	}
-	inode := strconv.FormatUint(info.Ino, 10)
-	value := make([]byte, len(inode))
-	if n, err := unix.Getxattr(dir, attribute, value); err == nil && string(value[:n]) == inode {
-		return nil
-	}
-	return unix.Setxattr(dir, attribute, []byte(inode), 0)
-}
-
-// removeRecord removes a path's record. It ignores errors, because usually there is no record.
-func removeRecord(path string) {
-	_ = unix.Removexattr(filepath.Dir(path), unservedPrefix+filepath.Base(path))
+	return errors.Join(Remove(database), Remove(symlink.Resolve(database)))
 }

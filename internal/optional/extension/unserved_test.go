@@ -2,7 +2,7 @@ package extension
 
 import (
 	"database/sql"
-	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,14 +14,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// mustRecord records a path as a node without --extension does.
-func mustRecord(t *testing.T, path string) {
+// mustMark marks paths as a node without --extension does.
+func mustMark(t *testing.T, paths ...string) *Unserved {
 	t.Helper()
-	err := writeRecord(path)
-	if errors.Is(err, unix.ENOTSUP) {
-		t.Skip("the file system has no extended attributes")
+	u := NewUnserved(nil)
+	t.Cleanup(u.Remove)
+	if errs := u.mark(paths); len(errs) > 0 {
+		t.Fatal(errs)
 	}
-	testenv.Must(t, err)
+	return u
 }
 
 // commitNamesFlag commits, and reports whether that fails for lack of --extension. Any other failure ends the test.
@@ -39,13 +40,14 @@ func commitNamesFlag(t *testing.T, db *sql.Conn, statement string) bool {
 	return true
 }
 
-func TestRecordCoversOnlyTheFilesThatTheNodeReplicates(t *testing.T) {
+func TestMarkCoversOnlyTheFilesThatTheNodeReplicates(t *testing.T) {
 	deepest := strings.Repeat("d/", config.MaxNesting)
 	for _, tt := range []struct {
-		record, file string
-		wantFailure  bool
+		mark, file  string
+		wantFailure bool
 	}{
 		{"app.data", "app.data", true},
+		{"café.db", "café.db", true},
 		{"app.db", "cache.db", false},
 		{tenants, "acme.db", true},
 		{tenants, "acme.sqlite", true},
@@ -58,18 +60,18 @@ func TestRecordCoversOnlyTheFilesThatTheNodeReplicates(t *testing.T) {
 		{nestedTenants, deepest + "d/app.db", false},
 		{nestedTenants, ".hidden/app.db", false},
 	} {
-		t.Run(tt.record+" "+tt.file, func(t *testing.T) {
+		t.Run(tt.mark+" "+tt.file, func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, tt.file)
 			testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
-			mustRecord(t, filepath.Join(dir, tt.record))
+			u := mustMark(t, filepath.Join(dir, tt.mark))
 			db := connect(t, path)
 			if failed := commitNamesFlag(t, db, "CREATE TABLE t(x)"); failed != tt.wantFailure {
 				t.Errorf("the first commit fails = %t, want %t", failed, tt.wantFailure)
 			}
-			testenv.Must(t, Release(path))
+			u.Remove()
 			if commitNamesFlag(t, db, "INSERT INTO t VALUES(1)") {
-				t.Error("a commit fails after the file's release")
+				t.Error("a commit fails after the node has stopped")
 			}
 		})
 	}
@@ -78,7 +80,7 @@ func TestRecordCoversOnlyTheFilesThatTheNodeReplicates(t *testing.T) {
 func TestUnservedCommitFailsUnlessItsLevelIsNo(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	mustRecord(t, path)
+	mustMark(t, path)
 	db := connect(t, path)
 	run(t, db, "SELECT lsnode_commit_waits('no')", "CREATE TABLE t(x)", "SELECT lsnode_exec('INSERT INTO t VALUES(1)')")
 	for _, level := range []string{"majority", "archive"} {
@@ -106,19 +108,48 @@ func TestUnservedCommitFailsUnlessItsLevelIsNo(t *testing.T) {
 	}
 }
 
-func TestRecordFollowsTheDirectoryButNotItsCopy(t *testing.T) {
-	original, moved, copied := t.TempDir(), filepath.Join(t.TempDir(), "moved"), t.TempDir()
-	mustRecord(t, filepath.Join(original, "app.db"))
-	value := make([]byte, 32)
-	n, err := unix.Getxattr(original, unservedPrefix+"app.db", value)
-	testenv.Must(t, err)
-	testenv.Must(t, unix.Setxattr(copied, unservedPrefix+"app.db", value[:n], 0))
+func TestMarkFollowsTheDirectoryAndThenItsReplacement(t *testing.T) {
+	original, moved := filepath.Join(t.TempDir(), "dir"), filepath.Join(t.TempDir(), "moved")
+	paths := []string{filepath.Join(original, "app.db")}
+	u := mustMark(t, paths...) // before the directory exists
+	testenv.Must(t, os.Mkdir(original, 0o700))
+	u.mark(paths)
 	testenv.Must(t, os.Rename(original, moved)) // like another mount point
-
-	if !commitNamesFlag(t, connect(t, filepath.Join(moved, "app.db")), "CREATE TABLE t(x)") {
+	testenv.Must(t, os.Mkdir(original, 0o700))
+	former, replacement := connect(t, filepath.Join(moved, "app.db")), connect(t, paths[0])
+	if !commitNamesFlag(t, former, "CREATE TABLE t(x)") {
 		t.Error("a commit succeeds under another path of the same directory")
 	}
-	if commitNamesFlag(t, connect(t, filepath.Join(copied, "app.db")), "CREATE TABLE t(x)") {
-		t.Error("a commit fails in a copy of the directory")
+	u.mark(paths)
+	if !commitNamesFlag(t, replacement, "CREATE TABLE t(x)") {
+		t.Error("a commit succeeds in the directory that has taken the path")
+	}
+	if commitNamesFlag(t, former, "INSERT INTO t VALUES(1)") {
+		t.Error("a commit fails in the former directory")
+	}
+}
+
+func TestThousandsOfMarksShareADirectoryAndEndSeparately(t *testing.T) {
+	dir := t.TempDir()
+	var paths []string
+	for i := range 3000 {
+		paths = append(paths, filepath.Join(dir, fmt.Sprint(i, ".db")))
+	}
+	u := mustMark(t, paths...)
+	u.mark(paths[1:])
+	for path, want := range map[string]bool{paths[0]: false, paths[1]: true, paths[2999]: true, filepath.Join(dir, "cache.db"): false} {
+		if failed := commitNamesFlag(t, connect(t, path), "CREATE TABLE t(x)"); failed != want {
+			t.Errorf("a commit to %s fails = %t, want %t", path, failed, want)
+		}
+	}
+}
+
+func TestAnotherProgramsLockOnTheDirectoryIsNoMark(t *testing.T) {
+	dir, err := os.Open(t.TempDir())
+	testenv.Must(t, err)
+	defer dir.Close()
+	testenv.Must(t, unix.FcntlFlock(dir.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}))
+	if commitNamesFlag(t, connect(t, filepath.Join(dir.Name(), "app.db")), "CREATE TABLE t(x)") {
+		t.Error("a commit fails")
 	}
 }

@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	"errors"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,22 +14,18 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
-// lsnode.so looks beside the file that a link leads to. It must find a socket there, or a record that the node has none.
-func TestExtensionFindsASocketOrARecordWhileTheNodeRuns(t *testing.T) {
+// lsnode.so looks beside the file that a link leads to. It must find a socket there, or a mark that the node has none.
+func TestExtensionFindsASocketOrAMarkWhileTheNodeRuns(t *testing.T) {
 	t.Parallel()
 	shared, tenants := t.TempDir(), t.TempDir()
-	if errors.Is(unix.Setxattr(shared, "user.test", nil, 0), unix.ENOTSUP) {
-		t.Skip("the file system has no extended attributes")
-	}
 	file, link := filepath.Join(shared, "real.db"), filepath.Join(t.TempDir(), "app.db")
 	dbtest.CreateTable(t, file)
 	testenv.Must(t, os.Symlink(file, link))
-	attributes := map[string]string{shared: "user.lsnode.unserved.real.db", tenants: "user.lsnode.unserved.*"}
-	expectRecords := func(when string, want bool) {
+	expectMarks := func(when string, want bool) {
 		t.Helper()
-		for dir, attribute := range attributes {
-			if _, err := unix.Getxattr(dir, attribute, nil); (err == nil) != want {
-				t.Errorf("%s: %s exists = %t, want %t", when, attribute, err == nil, want)
+		for dir, name := range map[string]string{shared: "real.db", tenants: "*"} {
+			if got := isMarked(t, dir, name); got != want {
+				t.Errorf("%s: %s is marked = %t, want %t", when, name, got, want)
 			}
 		}
 	}
@@ -38,14 +34,25 @@ func TestExtensionFindsASocketOrARecordWhileTheNodeRuns(t *testing.T) {
 	for _, cfg.Extension = range []bool{false, true, false} {
 		r := start(t, cfg)
 		r.waitFor("a primary", func() bool { return r.state("app") == api.StatePrimary })
-		expectRecords("while the node runs", !cfg.Extension)
+		expectMarks("while the node runs", !cfg.Extension)
 		if _, err := os.Lstat(extension.SocketPath(file)); (err == nil) != cfg.Extension {
 			t.Errorf("the socket exists = %t, want %t", err == nil, cfg.Extension)
 		}
 		r.stop()
-		expectRecords("after a stop", false)
-		for dir, attribute := range attributes { // as a killed node leaves them
-			testenv.Must(t, unix.Setxattr(dir, attribute, []byte("1"), 0))
-		}
+		expectMarks("after a stop", false)
 	}
+}
+
+// isMarked reports whether a node holds the lock that lsnode.so tests for a name in a directory. Copies of lsnode.so outlive
+// an upgrade, so the offset must not change.
+func isMarked(t *testing.T, path, name string) bool {
+	t.Helper()
+	dir, err := os.Open(path)
+	testenv.Must(t, err)
+	defer dir.Close()
+	h := fnv.New64a()
+	h.Write([]byte(name))
+	lock := unix.Flock_t{Type: unix.F_WRLCK, Start: 1<<61 | int64(h.Sum64()>>3), Len: 1}
+	testenv.Must(t, unix.FcntlFlock(dir.Fd(), unix.F_GETLK, &lock))
+	return lock.Type != unix.F_UNLCK
 }

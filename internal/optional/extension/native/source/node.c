@@ -147,13 +147,16 @@ static int again(struct node *n, int err, long long end, char *reply) {
 	return 0;
 }
 
-/* lacks_flag reports whether the socket is missing because the database's node lacks --extension. If so, it writes that
-** reason to reply. */
-static int lacks_flag(const struct node *n, char *reply) {
+/* lacks_flag takes the result of dial, and reports whether the socket is missing because the database's node lacks
+** --extension. If so, it writes that reason to reply. If it cannot tell, it replaces *err with the cause, so that the
+** database does not pass as unreplicated. */
+static int lacks_flag(const struct node *n, int *err, char *reply) {
 	size_t length = strlen(n->path) - strlen(SOCKET_SUFFIX);
-	if (!unserved(n->path, length)) return 0;
-	snprintf(reply, LINE_MAX_BYTES, "the node that replicates %.*s runs without --extension; set that flag on every host, "
-		"or run \"lsnode release\" on the file if its node is gone", (int)length, n->path);
+	int found = *err == ENOENT ? unserved(n->path, length) : 0;
+	if (found < 0) *err = -found;
+	if (found <= 0) return 0;
+	snprintf(reply, LINE_MAX_BYTES, "the node that replicates %.*s runs without --extension; set that flag on every host",
+		(int)length, n->path);
 	return 1;
 }
 
@@ -162,7 +165,7 @@ enum answer node_ask(struct node *n, const char *question, int timeout, int must
 	char line[LINE_MAX_BYTES];
 	for (;;) {
 		int err = dial(n);
-		if (err == ENOENT && lacks_flag(n, reply)) return ANSWER_UNSERVED;
+		if (lacks_flag(n, &err, reply)) return ANSWER_UNSERVED;
 		if (err == ENOENT && !must && !n->seen) return ANSWER_NOBODY;
 		if (!err) {
 			int length = snprintf(line, sizeof line, "%s %d\n", question, left(end));
@@ -222,7 +225,7 @@ enum answer node_exec(struct node *n, const char *message, size_t length, int ti
 	*value = NULL;
 	if (n->fd >= 0 && poll(&old, 1, 0) != 0) node_hang_up(n); /* an idle socket is readable if the node has closed it, so reconnect */
 	while ((err = dial(n)) != 0) {
-		if (err == ENOENT && lacks_flag(n, reply)) return ANSWER_UNSERVED;
+		if (lacks_flag(n, &err, reply)) return ANSWER_UNSERVED;
 		if (err == ENOENT && !n->seen) return ANSWER_NOBODY;
 		if (!again(n, err, end, reply)) return ANSWER_NO;
 	}

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-/* unserved reports whether such a node has recorded the database file. The file's absolute path is the first length
-** bytes of path. */
+/* unserved returns 1 if such a node has marked the database file, and otherwise 0. If the process lacks the resources to
+** find out, it returns a negative errno value. The file's absolute path is the first length bytes of path. */
 int unserved(const char *path, size_t length);
 #endif
