@@ -53,7 +53,7 @@ func (n *natsStream) publishAlone(ctx context.Context, full stream.KeptMessage) 
 	for data := m.Data; ; {
 		err := n.Keep(ctx, full.Subject, full.ID, full.Header, data)
 		if errors.Is(err, stream.ErrNotKept) {
-			return fmt.Errorf("%w; create one, for example with: nats stream add NAME --subjects '%s.>'", err, n.prefix)
+			return fmt.Errorf("%w; to create one, run for example: nats stream add NAME --subjects '%s.>'", err, n.prefix)
 		}
 		if !errors.Is(err, stream.ErrMaxMsgSize) {
 			return err
