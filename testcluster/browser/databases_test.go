@@ -47,4 +47,12 @@ func TestPageListsDatabasesWithProblemsFirstAndTheRestOnRequest(t *testing.T) {
 		}
 		eval[bool](s, `(document.getElementById("all-databases").click(), true)`)
 	}
+
+	// The restore window of an idle database lasts until now, but not while commits wait for their upload.
+	const window = `restorable({state: "ok"}, {at: "2020-01-02T03:04:05Z", backlog: %d}, {from: "2020-01-01T00:00:00Z", to: "2020-01-02T03:04:05Z"})`
+	for backlog, wantNow := range []bool{true, false} {
+		if got := eval[string](s, fmt.Sprintf(window, backlog)); strings.HasSuffix(got, " to now") != wantNow {
+			t.Errorf("with a backlog of %d, the restore window is %q", backlog, got)
+		}
+	}
 }

@@ -39,10 +39,35 @@ func (l listing) due(current archiveVersion, retention time.Duration) bool {
 	return l.To.IsZero() || changed && age >= restorableTTL
 }
 
+// extendedTo returns the listed range, with the commits that were uploaded since the listing. A listing that ended before
+// the upload that was then the newest has found a gap, and stays as it is.
+func (l listing) extendedTo(db api.ArchiveDatabase) api.Restorable {
+	r := l.Restorable
+	then, thenErr := time.Parse(time.RFC3339Nano, l.version.at)
+	now, nowErr := time.Parse(time.RFC3339Nano, db.At)
+	wasComplete := thenErr == nil && !r.To.Before(then.Truncate(time.Millisecond))
+	if wasComplete && nowErr == nil && db.Error == "" && now.After(r.To) {
+		r.To = now
+	}
+	return r
+}
+
+// currentRanges returns the ranges of the listings, brought up to date with the archive's status.
+func currentRanges(listings []listing, archive api.Archive) (ranges []api.Restorable) {
+	byName := map[string]api.ArchiveDatabase{}
+	for _, db := range archive.Databases {
+		byName[db.Name] = db
+	}
+	for _, l := range listings {
+		ranges = append(ranges, l.extendedTo(byName[l.Database]))
+	}
+	return ranges
+}
+
 // refresh runs one round of listings for the named databases, the oldest listing first. It returns the ranges that are
 // known, and the pause before the next round.
 func (c restorableCache) refresh(names []string, archive api.Archive, retention time.Duration,
-	list archiving.ListRestorable) (known []api.Restorable, pause time.Duration) {
+	list archiving.ListRestorable) (known []listing, pause time.Duration) {
 	versions := map[string]archiveVersion{}
 	for _, db := range archive.Databases {
 		versions[db.Name] = archiveVersion{archive.URL, db.TXID, db.At, db.Error}
@@ -78,7 +103,7 @@ func (c restorableCache) refresh(names []string, archive api.Archive, retention 
 	for _, name := range names {
 		if l, ok := listed[name]; ok {
 			c[name] = l
-			known = append(known, l.Restorable)
+			known = append(known, l)
 		}
 	}
 	return known, max(roundTime, time.Duration(retried+spent)*requestSpacing)

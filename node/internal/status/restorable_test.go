@@ -15,7 +15,7 @@ func TestOpenPageListsOnlyChangedArchivesAtALimitedRate(t *testing.T) {
 		var (
 			names   []string
 			archive api.Archive
-			known   []api.Restorable
+			known   []listing
 			failing bool
 		)
 		for i := range tenants {
@@ -118,4 +118,30 @@ func TestErrorsOfARepairedStoreDisappearInOneRound(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRestoreWindowIncludesTheUploadsSinceItsListing(t *testing.T) {
+	listed := time.Date(2026, 5, 6, 7, 8, 9, 0, time.UTC)
+	newest := listed.Add(5 * time.Minute)
+	archiveAt := func(at time.Time, problem string) api.Archive {
+		return api.Archive{Databases: []api.ArchiveDatabase{{Name: "app", TXID: "1", At: at.Format(time.RFC3339Nano), Error: problem}}}
+	}
+	for name, tt := range map[string]struct {
+		found time.Time // the end of the listed range
+		now   api.Archive
+		want  time.Time
+	}{
+		"later uploads":                    {listed, archiveAt(newest, ""), newest},
+		"a follower's older report":        {newest, archiveAt(listed, ""), newest},
+		"a failing archive":                {listed, archiveAt(newest, "an object is missing"), listed},
+		"a listing that lacked an upload":  {listed.Add(-time.Second), archiveAt(newest, ""), listed.Add(-time.Second)},
+		"a listing that has found nothing": {time.Time{}, archiveAt(newest, ""), time.Time{}},
+	} {
+		known, _ := restorableCache{}.refresh([]string{"app"}, archiveAt(listed, ""), time.Hour, func(name string) (api.Restorable, int) {
+			return api.Restorable{Database: name, To: tt.found}, 1
+		})
+		if got := currentRanges(known, tt.now)[0].To; !got.Equal(tt.want) {
+			t.Errorf("%s: the window ends at %s, want %s", name, got, tt.want)
+		}
+	}
 }

@@ -359,7 +359,7 @@ function showDatabases(st) {
       make("th", d.name, { scope: "row" }), cell("Local state", [make("span", what)]),
       cell("Commit", number(d.txid), { class: "num", title: `epoch ${d.epoch}` }), cell("On a majority", number(d.synced_txid), { class: "num" }),
       cell("Size", size(d.size_bytes), { class: "num" }), cell("WAL", size(d.wal_bytes), { class: "num" }),
-      cell("Archive", archived(st.archive, a)), cell("Restore window", [restorable(st.archive, r), ...proofs(a)]),
+      cell("Archive", archived(st.archive, a)), cell("Restore window", [restorable(st.archive, a, r), ...proofs(a)]),
     ]);
   });
   if (!rows.length) rows.push(make("tr", [make("td", "No database yet.", { colspan: "8" })]));
@@ -389,10 +389,14 @@ function archived(archive, a) {
   return a.backlog ? `up to ${number(a.txid)}, ${plural(a.backlog, "commit")} pending` : `up to ${number(a.txid)}`;
 }
 
-function restorable(archive, r) {
+// restorable describes a database's restore window. If the archive has every commit, the window lasts until now, however
+// old the last commit is.
+function restorable(archive, a, r) {
   if (archive.state === "off") return "–";
   if (!r) return "unknown, not listed yet";
-  return r.error || (r.from ? `${stamp(r.from)} to ${stamp(r.to)}` : "nothing yet");
+  if (r.error || !r.from) return r.error || "nothing yet";
+  const current = archive.state === "ok" && a && !a.backlog && Date.parse(r.to) >= Date.parse(a.at);
+  return `${stamp(r.from)} to ${current ? "now" : stamp(r.to)}`;
 }
 
 // proofs returns notes that show when a database's archive was last checked for completeness, and when it was last
