@@ -23,6 +23,8 @@ var (
 	// ErrDenied means that the credentials are missing, were rejected or lack permission, or that a policy of
 	// the store forbids the operation.
 	ErrDenied = errors.New("the store denies access")
+	// ErrOutage means that a request got no response, or that the store or its gateway is failing.
+	ErrOutage = errors.New("the store is unavailable")
 	// ErrNoBucket means that the bucket or container does not exist.
 	ErrNoBucket = errors.New("bucket does not exist")
 	// ErrNotMounted means that the store's directory is missing or does not hold the archive, for example

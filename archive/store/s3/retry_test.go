@@ -1,6 +1,7 @@
 package s3_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -38,6 +39,9 @@ func TestStatusDecidesRetryAndOutage(t *testing.T) {
 			}
 			if outage := uploads.IsOutage(err); outage != c.outage {
 				t.Errorf("IsOutage(%v) = %t, want %t", err, outage, c.outage)
+			}
+			if marked := errors.Is(err, store.ErrOutage) || errors.As(err, new(*store.BusyError)); marked != c.outage {
+				t.Errorf("callers can recognize an outage in %v: %t, want %t", err, marked, c.outage)
 			}
 		})
 	}

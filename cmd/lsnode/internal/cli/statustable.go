@@ -59,9 +59,9 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	}
 	if st.Archive.State != api.ArchiveOff && st.Archive.State != "" {
 		for _, place := range archiveDestinations(st.Archive) {
-			writeArchive(&b, p, place, st.Archive.Encrypted)
+			writeArchive(&b, p, place, st.Archive.Encrypted, st.Problems)
 		}
-		writeVote(&b, p, st.Archive.Vote)
+		writeVote(&b, p, st.Archive.Vote, st.Problems)
 	}
 	if len(st.Problems) > 0 {
 		fmt.Fprintf(&b, "\n%s\n%s", p.paint(red, "PROBLEMS"), describeFindings(st.Problems))
@@ -151,13 +151,20 @@ func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 	}
 }
 
-func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted bool) {
+// quoted reports whether one of the problems contains an error's text. A store's errors are too long to print twice.
+func quoted(problems []api.Finding, text string) bool {
+	text = strings.Join(strings.Fields(text), " ")
+	return slices.ContainsFunc(problems, func(p api.Finding) bool { return strings.Contains(p.Message, text) })
+}
+
+// writeArchive writes the state of one destination, without the errors that follow among the problems.
+func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted bool, problems []api.Finding) {
 	how := ""
 	if encrypted {
 		how = ", encrypted"
 	}
 	fmt.Fprintf(b, "\narchive %s: %s%s\n", printable(a.URL), p.state(string(a.State)), how)
-	if a.Reason != "" && !slices.ContainsFunc(a.Databases,
+	if a.Reason != "" && !quoted(problems, a.Reason) && !slices.ContainsFunc(a.Databases,
 		func(db api.ArchiveDatabase) bool { return strings.Contains(db.Error, a.Reason) }) {
 		fmt.Fprintf(b, "%s\n", printableError(a.Reason))
 	}
@@ -181,7 +188,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	_ = table.print(b) // Writing to a strings.Builder never fails.
 	for _, db := range a.Databases {
 		for _, problem := range []string{db.Error, db.Warning} {
-			if problem != "" {
+			if problem != "" && !quoted(problems, problem) {
 				fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printableError(problem))
 			}
 		}
@@ -190,7 +197,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 
 // writeVote writes whether the archive casts the third vote in a two-host cluster. If the archive's vote is
 // enabled, writeVote also warns when the cluster cannot currently survive the loss of a host.
-func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
+func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote, problems []api.Finding) {
 	if v == nil {
 		return
 	}
@@ -209,7 +216,8 @@ func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 	if v.MayFail == 0 && v.State != api.VotePossible {
 		fmt.Fprintf(b, "%s\n", p.paint(red, "NO HOST MAY FAIL NOW"))
 	}
-	if v.Error != "" {
+	explained := slices.ContainsFunc(problems, func(p api.Finding) bool { return p.Code == api.CodeVoteUnreachable })
+	if v.Error != "" && !explained {
 		fmt.Fprintf(b, "archive vote: %s\n", printableError(v.Error))
 	}
 }
