@@ -38,6 +38,8 @@ func (db *DB) openMain() error {
 		return db.refuse(NoAccess, err)
 	case err != nil:
 		return fmt.Errorf("open database: %w", err)
+	case st.IsDir():
+		return db.refuse(NotRegular, errDirectory)
 	case !st.Mode().IsRegular():
 		return db.refuse(NotRegular, nil)
 	}

@@ -33,6 +33,9 @@ const (
 var ErrTooMany = errors.New("too many open files (each database needs three); " +
 	"raise the limit of this process (ulimit -n, LimitNOFILE in the systemd unit) or of the host (fs.file-max)")
 
+// errDirectory is the cause of [NotRegular] for a directory. Docker creates one if the source of a bind mount is missing.
+var errDirectory = errors.New("it is a directory; move it away, or name the database's file instead")
+
 // Refusal is the error that [Open] and other functions of this package return for a file that is not a usable
 // database. The condition may be temporary, so the call can be retried.
 type Refusal struct {

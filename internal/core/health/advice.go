@@ -33,6 +33,7 @@ type Situation struct {
 	Replaced *Replacement
 	// RecoveredReplica means that this node has run with --nonvoter ever since "lsnode recover", and so keeps the primary role.
 	RecoveredReplica bool
+	ArchiveFailover  bool // this node has --archive-failover
 
 	TooOld []string // the running members whose version is no longer supported
 
@@ -44,12 +45,15 @@ type Situation struct {
 
 const noMajority = "no majority is left that this node can reach, and writes need one"
 
+// LacksMajority reports whether this node has no primary because too many voters are down.
+func (s Situation) LacksMajority() bool { return len(s.Down) > 0 && !s.Majority && !s.Primary }
+
 // Cause returns why this node has no primary, or "" if that is unknown.
 func (s Situation) Cause() string {
 	switch {
 	case s.MissedRecovery:
 		return "the cluster was recovered without this node, and the recovered host is unreachable"
-	case len(s.Down) > 0 && !s.Majority && !s.Primary:
+	case s.LacksMajority():
 		return noMajority
 	}
 	return s.ElectionError

@@ -90,7 +90,7 @@ func (r *readiness) conditions() (all []health.Condition, notCreated []string) {
 		} else {
 			s := d.Progress.Status(name, d.Path, now)
 			if c.Lag, c.LagUnknown = s.Unconfirmed, s.LagUnknown; !s.State.Served() {
-				c.Err, c.Failed = fmt.Errorf("%s is %s", name, s.State), s.Error != ""
+				c.Err, c.Failed = notServed(s), s.Error != ""
 			}
 		}
 		all = append(all, c)
@@ -99,6 +99,14 @@ func (r *readiness) conditions() (all []health.Condition, notCreated []string) {
 		notCreated = slices.Sorted(slices.Values(append(notCreated, emptyTenants...)))
 	}
 	return all, notCreated
+}
+
+// notServed returns the state of a database that the node does not serve, with its cause if that is known.
+func notServed(db api.Database) error {
+	if db.Error == "" {
+		return fmt.Errorf("%s is %s", db.Name, db.State)
+	}
+	return fmt.Errorf("%s is %s: %s", db.Name, db.State, db.Error)
 }
 
 // replicaHealth returns the conditions for the /replica probe, and their judge.

@@ -150,7 +150,7 @@ func (r *Roles) Unheard() (names []string) {
 	recent := func(t time.Time) bool { return time.Since(t).Abs() <= gossipTime }
 	s := r.Cluster.State()
 	starting := recent(r.started) || recent(s.Nodes[r.Cluster.Self()].Joined)
-	for _, m := range s.Members() {
+	for _, m := range r.Cluster.KnownMembers() {
 		if !starting && !recent(m.Joined) {
 			continue
 		}
