@@ -36,7 +36,7 @@ func NextFileTick() time.Time {
 
 // ModifiedSince reports whether a database was created, moved into place or written to at or after a time of
 // [FileClock]. It is the evidence for databases whose WAL lsnode does not read. The fencing of an unregistered database
-// does not count, and neither does a new file's first transaction until it commits.
+// does not count, and neither does a new file's first transaction until it commits, or a file that is still being copied.
 func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	s.mu.Lock()
 	if fenced := s.fencedAt[name]; fenced.After(since) && s.Cluster.State().IsUnregistered(name) {
@@ -45,7 +45,10 @@ func (s *Set) ModifiedSince(name string, since time.Time) bool {
 	s.mu.Unlock()
 	path, placed := s.Registry.Lookup(name)
 	d := s.Known(name)
-	return placed && modifiedSince(path, s.Registry.AppearedAt(path), since) && (d == nil || !d.Headerless())
+	if !placed || !modifiedSince(path, s.Registry.AppearedAt(path), since) {
+		return false
+	}
+	return d == nil || !(d.Headerless() || d.BeingCopied())
 }
 
 // DisplacedSince returns the databases whose file was removed, replaced or overwritten, and may have received a commit at or

@@ -95,7 +95,7 @@ func (s *SoleWAL) PlanReclaim(ctx context.Context, full error) (*Reclaim, error)
 // after an error. c is the interrupted capture, or nil if it has already ended.
 func (r *Reclaim) Prepare(ctx context.Context, c *capture.Capture) error {
 	d := r.d
-	if err := r.reseal(ctx); err != nil {
+	if err := reseal(ctx, d.File); err != nil {
 		return err
 	}
 	h, err := d.File.Header(ctx)
@@ -122,8 +122,7 @@ func (r *Reclaim) Prepare(ctx context.Context, c *capture.Capture) error {
 }
 
 // reseal adds the frame checksums that SQLite has omitted. Capture does so only after it has logged those frames.
-func (r *Reclaim) reseal(ctx context.Context) error {
-	file := r.d.File
+func reseal(ctx context.Context, file *sqlitedb.DB) error {
 	h, _ := file.Index().Header()
 	if unsealed, err := sqlitefile.HasUnsealed(file.Files(), h); err != nil || !unsealed {
 		return err

@@ -63,6 +63,8 @@ type Barrier struct {
 	// required lists the nodes whose acknowledgement is mandatory, even if a quorum already has a commit. Each
 	// value is the number of active [Barrier.Expect] calls that name the node. Guarded by mu.
 	required map[string]int
+	// unlogged counts, by database, the calls of [Barrier.NoteUnlogged] that no sync has covered. Guarded by mu.
+	unlogged map[string]uint64
 	// Positions known to be on disk, by node and database. Guarded by mu.
 	durable map[string]map[string]walstream.Position
 	// highest position that Wait has confirmed, by database; guarded by mu
@@ -478,6 +480,9 @@ const requestTimeout = 2 * time.Second
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if len(b.unlogged) > 0 && node != b.self {
+		return false
+	}
 	for db, pos := range b.acked {
 		if have := b.durable[node][db]; (have.Epoch != pos.Epoch || have.TXID < pos.TXID) && b.Replicated(db) {
 			b.askAllLocked(catchUpWindow)
