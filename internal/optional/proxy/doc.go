@@ -31,6 +31,8 @@
 //   - Unless Rules.NoSync is set, the proxy waits for a quorum before a write's response starts, and again before its
 //     body ends. If the second wait fails, the response is aborted. A read on the primary may write too, so it waits at
 //     the same points if anything was committed meanwhile, except on a path in Rules.ReplicaPaths.
+//   - A write that the primary could not confirm now is held before the application gets it; see quorumhold.go.
+//   - All holds of a request last at most a minute, and all waits together 115 seconds; see limits.go.
 //   - The proxy's error pages contain no internal error text.
 //
 // While there is no primary, or the application is not up yet, requests that have not been delivered are held

@@ -24,16 +24,22 @@ const (
 type hold struct {
 	p            *Proxy
 	since, until time.Time
-	counted      bool // the request counts in Proxy.held
-	overLimit    bool // the request has exceeded Config.MaxHeld
-	forHook      bool // the last attempt ended with errHookPending
-	awaited      bool // the request has waited for a restart or a promotion
+	limit        time.Time // the latest value of until; see maxTotalHold
+	forQuorum    bool      // the request counts in Proxy.heldForQuorum
+	counted      bool      // the request counts in Proxy.held
+	overLimit    bool      // the request has exceeded Config.MaxHeld
+	forHook      bool      // the last attempt ended with errHookPending
+	awaited      bool      // the request has waited for a restart or a promotion
 	// needsResponse is set if the client cannot repeat the request unless it learns that no application has received it.
 	needsResponse bool
 }
 
-// start lets the request wait for Rules.Hold from the given time.
-func (h *hold) start(since time.Time) { h.since, h.until = since, since.Add(h.p.cfg.Rules.Hold) }
+// setUntil moves the end of the hold, but not beyond its limit.
+func (h *hold) setUntil(until time.Time) {
+	if h.until = until; until.After(h.limit) {
+		h.until = h.limit
+	}
+}
 
 // sendBy returns by when the request must have been sent.
 func (h *hold) sendBy() time.Time {
@@ -50,7 +56,8 @@ func (h *hold) lasts() bool { return !h.overLimit && time.Now().Before(h.until) 
 func (h *hold) admit() bool {
 	if !h.counted {
 		h.counted = true
-		h.overLimit = h.p.held.Add(1) > int64(h.p.cfg.MaxHeld)
+		held := h.p.held.Add(1) - h.p.heldForQuorum.Load()
+		h.overLimit = held > int64(h.p.cfg.MaxHeld) && !h.forQuorum
 	}
 	return !h.overLimit
 }
@@ -59,24 +66,33 @@ func (h *hold) admit() bool {
 func (h *hold) isExtended() bool { return h.until.Sub(h.since) > h.p.cfg.Rules.Hold }
 
 // extend lets the request wait a little longer for a restart or promotion that is still under way.
+func (h *hold) extend() {
+	h.awaited = true
+	if h.p.extendsHold {
+		h.prolong(h.since.Add(min(time.Since(h.since)+restartRecheck, extendedHold)))
+	}
+}
+
+// prolong lets the request wait until the given time.
 //
 // A stopping proxy closes its connections soon after Rules.Hold, so a request that needs a response must fail before that.
 // Any other is better off with the closed connection: nginx then repeats it on another host, but passes on status 503.
-func (h *hold) extend() {
-	h.awaited = true
-	until := h.since.Add(min(time.Since(h.since)+restartRecheck, extendedHold))
+func (h *hold) prolong(until time.Time) {
 	if stoppedAt := h.p.stoppedAt.Load(); stoppedAt != nil && h.needsResponse {
 		if last := stoppedAt.Add(h.p.cfg.Rules.Hold); until.After(last) {
 			until = last
 		}
 	}
-	if h.p.extendsHold && until.After(h.until) {
-		h.until = until
+	if until.After(h.until) {
+		h.setUntil(until)
 	}
 }
 
 func (h *hold) release() {
 	if h.counted {
 		h.p.held.Add(-1)
+	}
+	if h.forQuorum {
+		h.p.heldForQuorum.Add(-1)
 	}
 }

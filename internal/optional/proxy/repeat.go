@@ -72,7 +72,7 @@ func (a *attempt) repeat(failed *http.Response) bool {
 func (t *delivery) repeatOnPrimary(r *http.Request) error {
 	h := hold{p: t.p}
 	defer h.release()
-	h.start(time.Now())
+	t.restartHold(&h)
 	for interval := time.Duration(0); ; {
 		view := t.p.cfg.Cluster.View()
 		if !t.p.hasRemotePrimary(view) || !t.p.cfg.Cluster.Alive(view.Primary) {

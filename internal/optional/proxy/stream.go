@@ -145,7 +145,7 @@ func (b *syncedBody) Read(p []byte) (int, error) {
 	if b.left -= int64(n); b.left != 0 && err != io.EOF {
 		return n, err
 	}
-	if _, err := b.delivery.responseMarks(b.ctx); err != nil {
+	if _, err := b.delivery.confirm(b.ctx); err != nil {
 		return 0, fmt.Errorf("confirm the commits of a streamed response: %w", err)
 	}
 	return n, io.EOF

@@ -53,7 +53,8 @@ func (s *turns) noteRefusal(err error) {
 	defer s.mu.Unlock()
 	s.last = sharedRefusal{at: time.Now(), opening: errors.Is(err, errOpening)}
 	awaitsApplication := errors.Is(err, errRestarting) || errors.Is(err, errHookPending)
-	if awaitsApplication && !s.last.opening {
+	unshared := awaitsApplication || errors.Is(err, ErrQuorumBehind) // each write waits for the commits of its own arrival
+	if unshared && !s.last.opening {
 		s.last = sharedRefusal{}
 	}
 }
