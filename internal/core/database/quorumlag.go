@@ -128,6 +128,18 @@ func (l *QuorumLag) Of(name string) (Lag, bool) {
 	return Lag{}, false
 }
 
+// Select returns the lags that meet a condition, which must not block.
+func (l *QuorumLag) Select(meets func(Lag) bool) (lags []Lag) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, r := range l.lacking {
+		if lag := r.describe(name); meets(lag) {
+			lags = append(lags, lag)
+		}
+	}
+	return lags
+}
+
 // Stuck reports whether a quorum still lacks a commit that the database had more than [StuckAfter] before the given time.
 func (l *QuorumLag) Stuck(name string, at time.Time) bool {
 	lag, lacks := l.Of(name)

@@ -77,7 +77,9 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 		start := time.Now()
 		if err := h.Shared.TXLog.Sync(ctx); err == nil {
 			synced = start
+			r.LogFailure.Store(nil)
 		} else if ctx.Err() == nil {
+			r.LogFailure.Store(&err)
 			h.Shared.Logger.Error("cannot sync the log to disk", "error", err)
 		}
 		own, sampled := h.Ends(), synced

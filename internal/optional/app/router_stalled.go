@@ -10,7 +10,6 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/database"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
-	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -49,6 +48,16 @@ func (r *router) unloggedSince(name string) (time.Time, bool) {
 	return failed.since, true
 }
 
+// unloggedBefore returns the databases whose capture has lacked commits since the given time or longer.
+func (r *router) unloggedBefore(cutoff time.Time) (names []string) {
+	for key := range r.failedFlushes.Range {
+		if since, unlogged := r.unloggedSince(key.(string)); unlogged && !since.After(cutoff) {
+			names = append(names, key.(string))
+		}
+	}
+	return names
+}
+
 // stalled reports whether a database is stuck, and neither its capture nor its transfer advances.
 func (r *router) stalled(term *role.Session, name string) bool {
 	if r.Stalled(term, name) {
@@ -69,23 +78,20 @@ func (r *router) stalled(term *role.Session, name string) bool {
 // skips reports whether reads ignore a database's commits, and writes its earlier commits. That protects the requests for other
 // databases, so it does not apply if there are none, or if no quorum could store their commits either.
 func (r *router) skips(term *role.Session, name string) bool {
-	return r.stalled(term, name) && r.SoleDatabase() != name && term.Barrier.QuorumReachable() && r.QuorumResponds(term)
+	if !r.stalled(term, name) || r.confirmsFiles(name) {
+		return false
+	}
+	return r.SoleDatabase() != name && term.Barrier.QuorumReachable() && r.QuorumResponds(term)
 }
 
 // unlessSkipped calls wait. If one of the databases becomes skipped meanwhile, it cancels that call and returns errSkipped.
 func (w *syncWindow) unlessSkipped(ctx context.Context, names []string, wait func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer time.AfterFunc(advancePoll, func() {
-		for !slices.ContainsFunc(names, func(name string) bool { return w.skips(w.term, name) }) {
-			if !backoff.Sleep(ctx, advancePoll) {
-				return
-			}
-		}
-		cancel(errSkipped)
-	}).Stop()
-	err := wait(ctx)
-	if err != nil && context.Cause(ctx) == errSkipped {
+	waiting, cancel := cancelWhen(ctx, func() bool {
+		return slices.ContainsFunc(names, func(name string) bool { return w.skips(w.term, name) })
+	})
+	defer cancel()
+	err := wait(waiting)
+	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
 		return errSkipped
 	}
 	return err

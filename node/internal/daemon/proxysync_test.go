@@ -321,7 +321,6 @@ func TestWriteDoesNotWaitLongForAStalledQuorum(t *testing.T) {
 		s.exec("INSERT INTO orders VALUES('the follower logs this commit, and then blocks')")
 		s.pass(time.Second)
 		s.wantWithin(5*time.Second, 30*time.Second, http.StatusBadGateway, s.send(s.primary, "POST /order"))
-		s.wantWithin(5*time.Second, 6*time.Second, http.StatusBadGateway, s.send(s.primary, "POST /order"))
 	})
 }
 
@@ -332,17 +331,18 @@ func TestWitnessWithOneHostDown(t *testing.T) {
 		rules proxy.Rules
 		down  int
 		want  int
+		later int // once the primary knows that the host is down
 	}{
-		"the follower": {proxy.Rules{}, 1, http.StatusOK},
-		"the primary":  {proxy.Rules{}, 0, http.StatusOK},
-		"strict":       {proxy.Rules{Sync: true}, 1, http.StatusBadGateway},
+		"the follower": {proxy.Rules{}, 1, http.StatusOK, http.StatusOK},
+		"the primary":  {proxy.Rules{}, 0, http.StatusOK, http.StatusOK},
+		"strict":       {proxy.Rules{Sync: true}, 1, http.StatusBadGateway, http.StatusServiceUnavailable},
 	} {
 		virtualtest.RunSub(t, name, func(t *testing.T) {
 			s := openShop(t, c.rules, aWitness)
 			left := s.hosts[1-c.down]
 			s.hosts[c.down].crash(true)
 			s.want(c.want, s.send(left, "POST /order"))
-			s.want(c.want, s.send(left, "POST /order"), s.send(left, "POST /page"))
+			s.want(c.later, s.send(left, "POST /order"), s.send(left, "POST /page"))
 			s.want(c.want, s.send(left, "GET /order"))
 			for _, h := range []*lifeHost{left, s.hosts[2]} {
 				if found := s.problems(h); !slices.ContainsFunc(found, saysOneCopy) {

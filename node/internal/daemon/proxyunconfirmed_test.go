@@ -98,8 +98,11 @@ func TestIsolatedPrimaryInFurtherTroubleConfirmsNoCommit(t *testing.T) {
 			s.pass(time.Second)
 			c.trouble(s)
 			s.isolate()
-			s.want(http.StatusBadGateway, s.sendAround(func() { c.commit(s) },
-				"GET /page?takes=20ms", "GET /page?takes=10s", "POST /page?takes=20ms")...)
+			requests := []string{"GET /page?takes=20ms", "GET /page?takes=10s"}
+			if name != "stuck database" { // there, a write is held
+				requests = append(requests, "POST /page?takes=20ms")
+			}
+			s.want(http.StatusBadGateway, s.sendAround(func() { c.commit(s) }, requests...)...)
 		})
 	}
 }
@@ -120,9 +123,9 @@ func TestWriteFailsIfItsCommitIsNotCaptured(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{}, nil)
 		s.pass(time.Second)
 		resume := s.stallCapture()
-		s.pass(database.RetryWindow) // otherwise the wait for that earlier commit fails the requests too
 		order := func() { s.exec("INSERT INTO orders VALUES(1)") }
 		s.want(http.StatusBadGateway, s.sendAround(order, "POST /page?takes=20ms", "POST /page?takes=10s")...)
+		s.want(http.StatusServiceUnavailable, s.send(s.primary, "POST /order"))
 		resume()
 		s.want(http.StatusOK, s.send(s.primary, "POST /order"))
 	})
@@ -133,9 +136,10 @@ func TestStrictProxyConfirmsNoRetryWithOneCopy(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{Sync: true}, aWitness)
 		s.hosts[1].crash(true)
-		s.pass(5 * time.Second)
-		s.want(http.StatusBadGateway, s.send(s.primary, "POST /order"))
-		s.want(http.StatusBadGateway, s.send(s.primary, "POST /page"))
+		order := s.send(s.primary, "POST /order")
+		s.pass(time.Second)
+		s.want(http.StatusBadGateway, order, s.send(s.primary, "POST /page"))
+		s.want(http.StatusServiceUnavailable, s.send(s.primary, "POST /page"))
 	})
 }
 

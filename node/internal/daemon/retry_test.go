@@ -132,7 +132,7 @@ func TestOnlyProxiedDatabaseIsNeverSkipped(t *testing.T) {
 		s := newQueueSite(t, "queue")
 		s.stall()
 		s.commitFor(database.StuckAfter + time.Second)
-		s.want("PUT", "while the database is stuck", http.StatusBadGateway)
+		s.want("PUT", "while the database is stuck", http.StatusServiceUnavailable)
 	})
 }
 
@@ -148,7 +148,7 @@ func TestNoDatabaseIsSkippedWithoutAQuorum(t *testing.T) {
 		s.want("POST", "while both hosts run", http.StatusOK)
 		s.follower.stop()
 		s.commitFor(2 * database.StuckAfter)
-		s.want("PUT", "while the other host is down", http.StatusBadGateway)
+		s.want("PUT", "while the other host is down", http.StatusServiceUnavailable)
 
 		s.restart(s.follower)
 		s.follower.waitServed("queue")

@@ -18,6 +18,8 @@ type Session struct {
 	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
 	// Transfers shows which voters are receiving the commits that they lack.
 	Transfers quorum.Transfers
+	// LogFailure is the error of the last periodic sync of the transaction log, or nil.
+	LogFailure atomic.Pointer[error]
 	// Silent reports whether a node has not renewed the lease for so long that callers should not wait for it.
 	Silent func(node string) bool
 	First  *FirstWrite
