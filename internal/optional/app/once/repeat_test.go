@@ -130,7 +130,10 @@ func TestOnceWithoutQuorum(t *testing.T) {
 func TestEveryDeploy(t *testing.T) {
 	in := func(dir string) api.Once { return api.Once{EveryDeploy: true, Dir: dir} }
 	runCase(t, "new directory, old directory, restart-app and rollback", func(t *testing.T, w *fakeCluster) {
-		for _, dir := range []string{"/v1", "/v2", "/v1"} {
+		for i, dir := range []string{"/v1", "/v2", "/v1"} {
+			if i == 2 { // only a deploy returns to an old directory
+				w.restartApp()
+			}
 			w.migrate(t, in(dir), "app")
 			w.call(t, "n1", in(dir)).want(api.OnceDone, "")
 		}
@@ -158,6 +161,7 @@ func TestEveryDeploy(t *testing.T) {
 	}
 	runCase(t, "a run in an earlier directory does not cover a follower's new one", func(t *testing.T, w *fakeCluster) {
 		for _, dir := range []string{"/v1", "/v2", "/v1"} {
+			w.restartApp()
 			w.migrate(t, in(dir))
 			w.call(t, "n2", in(dir)).want(api.OnceDone, "")
 		}
