@@ -71,8 +71,8 @@ type Backend interface {
 	TestArchive(ctx context.Context, db string) (api.ArchiveTested, error)
 
 	// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty.
-	// It returns once the new primary is promoted. It may be called on any node. Errors: ErrNoPrimary,
-	// ErrUnknownNode, ErrRefused, ctx.Err(). A switchover that times out may still complete.
+	// It returns once the new primary accepts writes and its application is healthy. It may be called on any node.
+	// Errors: ErrNoPrimary, ErrUnknownNode, ErrRefused, ctx.Err(). A switchover that times out may still complete.
 	Switchover(ctx context.Context, to string) error
 
 	// Overview returns this node's status and the status that the other nodes report. It waits at most a second

@@ -18,9 +18,10 @@ import (
 
 // Defaults and the maximum for a request's timeout parameter.
 const (
-	defaultTimeout = 5 * time.Second
-	maxTimeout     = time.Hour
-	changeTimeout  = 30 * time.Second // default for administrative requests, such as a switchover or a verification
+	defaultTimeout    = 5 * time.Second
+	maxTimeout        = time.Hour
+	changeTimeout     = 30 * time.Second // default for administrative requests, such as a verification
+	switchoverTimeout = time.Minute      // default for a switchover, which waits for the running job and for the application
 )
 
 // livez is the liveness probe. It always responds with 200.
@@ -162,7 +163,7 @@ func (s *Server) acquireWaitSlot(w http.ResponseWriter, what string) (release fu
 }
 
 func (s *Server) switchover(w http.ResponseWriter, r *http.Request) {
-	s.runChange(w, r, func(ctx context.Context) (any, error) {
+	s.runChangeWithin(w, r, switchoverTimeout, func(ctx context.Context) (any, error) {
 		to := r.URL.Query().Get("to")
 		if err := s.cfg.Backend.Switchover(ctx, to); err != nil {
 			return nil, err
@@ -201,7 +202,13 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 // started, the operation continues even if the client disconnects or its token is revoked. Stopping halfway
 // through, say, a switchover would do more harm than finishing it.
 func (s *Server) runChange(w http.ResponseWriter, r *http.Request, do func(context.Context) (resp any, err error)) {
-	timeout, err := durationParam(r, "timeout", changeTimeout)
+	s.runChangeWithin(w, r, changeTimeout, do)
+}
+
+// runChangeWithin is [Server.runChange] with another default timeout.
+func (s *Server) runChangeWithin(w http.ResponseWriter, r *http.Request, defaultTimeout time.Duration,
+	do func(context.Context) (resp any, err error)) {
+	timeout, err := durationParam(r, "timeout", defaultTimeout)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return

@@ -60,3 +60,24 @@ func TestHandoverAndCommands(t *testing.T) {
 		},
 	})
 }
+
+func TestJobLeavesTimeForTheSwitchover(t *testing.T) {
+	cases(t, map[string]func(*testing.T, *testNode){"": func(t *testing.T, n *testNode) {
+		for _, c := range []struct{ configured, timeout, want time.Duration }{
+			{0, time.Minute, 30 * time.Second}, {0, 30 * time.Second, 20 * time.Second}, {0, 8 * time.Second, 5 * time.Second},
+			{2 * time.Second, time.Minute, 2 * time.Second}, {40 * time.Second, 45 * time.Second, 40 * time.Second},
+		} {
+			n.h.Config.ExecStopTimeout = c.configured
+			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+			if got := n.h.jobTime(ctx); got != c.want {
+				t.Errorf("%+v: the job gets %v", c, got)
+			}
+			cancel()
+		}
+		n.h.Config.ExecStopTimeout = 0
+		n.h.notice.signal()
+		if got := n.h.jobTime(t.Context()); got != 5*time.Second {
+			t.Errorf("in a shutdown, the job gets %v, want 5s", got)
+		}
+	}})
+}

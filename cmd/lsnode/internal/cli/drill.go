@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,12 +70,16 @@ func (c *drillCmd) Run(a *app) error {
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, c.Timeout)
 	defer cancel()
-	if err := c.trigger(ctx, a, client, before); err != nil {
-		return fmt.Errorf("drill: %w", a.mayContinue(err))
+	var term drillTerm
+	failure := c.trigger(ctx, a, client, before)
+	if failure == nil {
+		term, failure = awaitFailover(ctx, watchers, before.Epoch)
+	} else if c.Switchover { // it also fails if the role has moved, but the application has not started
+		history, _ := requestValue(a, &c.localFlags, time.Second, client.History) // without it, only the failure is reported
+		term = firstOpenedTerm(history, before.Epoch)
 	}
-	term, err := awaitFailover(ctx, watchers, before.Epoch)
-	if err != nil {
-		return fmt.Errorf("drill: %w", a.mayContinue(err))
+	if failure = a.mayContinue(failure); term.Epoch == 0 {
+		return fmt.Errorf("drill: %w", failure)
 	}
 	if c.JSON {
 		err = a.printJSON(term.Failover)
@@ -86,7 +91,7 @@ func (c *drillCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if err := term.check(); err != nil {
+	if err := cmp.Or(term.check(), failure); err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}
 	if term.successor != "" {
