@@ -15,5 +15,8 @@
 //   - Settings such as --priority and --no-promote affect which node becomes primary, but never the target.
 //     Priority causes a hand-over only if both nodes are at the target of every database.
 //   - A candidate whose disk is full hands over to an eligible node that has free space.
+//   - A candidate that lacks the last primary's release hands over to a node that has it, even if that node lags,
+//     unless a switchover has chosen the candidate. That node must have free space, archive no worse, and need no
+//     full copy.
 //   - A full disk does not undo a switchover: it never makes the successor hand over to the previous primary.
 package promote

@@ -22,7 +22,7 @@ type Merit struct {
 	// do not set it.
 	ApplicationFails bool
 	// OtherRelease is true if the node has another release of the application than the primary. It ranks after
-	// CannotArchive, and before Priority. Elections do not set it.
+	// CannotArchive, and before Priority. In an election, it can outweigh Behind; see yieldsForRelease.
 	OtherRelease bool
 }
 
@@ -43,9 +43,10 @@ func (m Merit) Compare(other Merit) int {
 		cmp.Compare(m.releaseRank(), other.releaseRank()), cmp.Compare(m.Priority, other.Priority))
 }
 
-// releaseRank is higher for a node on which the application's release would stay the same.
+// releaseRank is higher for a node on which the application's release would stay the same. As in archiveRank, a node that
+// keeps resigning does not count.
 func (m Merit) releaseRank() int {
-	if m.OtherRelease {
+	if m.OtherRelease || m.Priority == lastResort {
 		return 0
 	}
 	return 1
