@@ -109,11 +109,9 @@ func (r *readiness) replicaProblem() api.Problem {
 		return api.ProblemUnreachable
 	}
 	all, notCreated := r.conditions()
-	if err := r.ready(all, notCreated); err != nil {
-		// A database that the application has not created yet is not this replica's problem.
-		if e, ok := errors.AsType[*api.Error](err); !ok || len(e.Unmade) == 0 {
-			return api.ProblemNotReady
-		}
+	// A database that the application has not created yet is not this replica's problem.
+	if !readyOrUnmade(r.ready(all, notCreated)) {
+		return api.ProblemNotReady
 	}
 	if err := health.Current(r.withStrayFiles(all), problemLag); err != nil && !errors.Is(err, health.ErrLagUnknown) {
 		return api.ProblemLagging

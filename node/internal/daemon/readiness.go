@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -36,6 +37,7 @@ type readiness struct {
 	roles        *role.Roles
 	caughtUp     *atomic.Pointer[state.State] // see [registrar.caughtUp]
 	awaitsVolume func() bool
+	vote         *firstVote
 
 	health  health.Judge
 	stalled atomic.Pointer[[]string] // see [readiness.stalledDatabases]
@@ -43,10 +45,14 @@ type readiness struct {
 
 // Ready implements [httpapi.Backend].
 func (r *readiness) Ready() error {
-	return r.ready(r.conditions())
+	err := r.ready(r.conditions())
+	if readyOrUnmade(err) {
+		return cmp.Or(r.vote.check(), err)
+	}
+	return err
 }
 
-// ready implements [readiness.Ready] for the result of [readiness.conditions].
+// ready implements [readiness.Ready], apart from the wait for a vote, for the result of [readiness.conditions].
 func (r *readiness) ready(all []health.Condition, notCreated []string) error {
 	err := r.health.Serving(all)
 	errs := slices.DeleteFunc([]error{r.disks.Err(), r.checkDeletions(), err}, func(err error) bool { return err == nil })

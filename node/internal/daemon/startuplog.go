@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -86,9 +85,7 @@ func (n *Node) logReplicaPaths(ctx context.Context) {
 func (n *Node) settled() bool {
 	switch n.roles.Reported() {
 	case api.Role(cluster.RolePrimary):
-		err := n.readiness.Ready()
-		unready, ok := errors.AsType[*api.Error](err)
-		return err == nil || ok && len(unready.Unmade) > 0
+		return readyOrUnmade(n.readiness.Ready())
 	case api.Role(cluster.RoleFollower), api.RoleWitness:
 		return n.readiness.Ready() == nil
 	}
