@@ -20,10 +20,12 @@ func TestJobGetsLongGraceOnlyWhereNothingElseLimitsIt(t *testing.T) {
 		t.Skip("waits for jobs of several seconds; set LSNODE_LONG=1")
 	}
 	t.Parallel()
-	free, err := ports.Free(4)
+	free, err := ports.Free(7)
 	testenv.Must(t, err)
-	proxyToClosedPort := func(node int) []string {
-		return []string{"--proxy", fmt.Sprintf("127.0.0.1:%d=127.0.0.1:%d", free[node], free[3])}
+	proxyToClosedPort := func(listen []int) func(int) []string {
+		return func(node int) []string {
+			return []string{"--proxy", fmt.Sprintf("127.0.0.1:%d=127.0.0.1:%d", listen[node], free[6])}
+		}
 	}
 	for name, c := range map[string]struct {
 		steps    string
@@ -34,10 +36,11 @@ func TestJobGetsLongGraceOnlyWhereNothingElseLimitsIt(t *testing.T) {
 		"deploy":                      {steps: "restart-app", finishes: true},
 		"stop by systemd":             {steps: "stop", systemd: true, finishes: true},
 		"stop without systemd":        {steps: "stop"},
-		"switchover":                  {steps: "switchover", systemd: true},
+		"switchover":                  {steps: "switchover", finishes: true},
+		"switchover in an outage":     {steps: "switchover", args: proxyToClosedPort(free[3:6])},
 		"stop during a deploy":        {steps: "restart-app stop"},
-		"switchover during a deploy":  {steps: "restart-app switchover"},
-		"stop while the site is down": {steps: "stop", systemd: true, args: proxyToClosedPort},
+		"switchover during a deploy":  {steps: "restart-app switchover", finishes: true},
+		"stop while the site is down": {steps: "stop", systemd: true, args: proxyToClosedPort(free[:3])},
 		"deploy with an explicit 5s":  {steps: "restart-app", args: func(int) []string { return []string{"--exec-stop-timeout", "5s"} }},
 	} {
 		t.Run(name, func(t *testing.T) {
