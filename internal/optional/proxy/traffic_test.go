@@ -113,19 +113,22 @@ func TestForwardedHeadersNeedTrust(t *testing.T) {
 		w := newFakeCluster(t, Rules{Trusted: tt.trusted}, func(*fakeNode) http.HandlerFunc {
 			return func(_ http.ResponseWriter, r *http.Request) { got <- r.Header }
 		})
-		want := []string{"other.example", "host=other.example", "https", ""}
+		ip, _, _ := net.SplitHostPort(tt.client) // empty for "@"
+		want := []string{"other.example", "host=other.example", "https", "", "::1, " + ip, "::1", "::1", "::1"}
 		if tt.as != "" {
-			want[0], want[1] = "shop.example", `for="`+tt.as+`";host="shop.example";proto=https`
+			want = []string{"shop.example", `for="` + tt.as + `";host="shop.example";proto=https`, "https", "", ip, "", "", ""}
 		}
 		for _, method := range []string{"GET", "POST"} { // n2 handles the GET, and n1 the POST
 			r := httptest.NewRequestWithContext(t.Context(), method, "http://shop.example/", nil)
 			r.RemoteAddr = tt.client
 			r.Header = http.Header{"X-Forwarded-Host": {"other.example"}, "Forwarded": {"host=other.example"},
-				"X-Forwarded-Proto": {"https"}, "X_forwarded_host": {"other.example"}}
+				"X-Forwarded-Proto": {"https"}, "X_forwarded_host": {"other.example"},
+				"X-Forwarded-For": {"::1"}, "X-Real-Ip": {"::1"}, "X_forwarded-For": {"::1"}, "X_real_ip": {"::1"}}
 			w.node("n2").proxy.ServeHTTP(httptest.NewRecorder(), r)
 			var values []string
 			h := <-got
-			for _, name := range []string{"X-Forwarded-Host", "Forwarded", "X-Forwarded-Proto", "X_Forwarded_Host"} {
+			for _, name := range []string{"X-Forwarded-Host", "Forwarded", "X-Forwarded-Proto", "X_Forwarded_Host",
+				"X-Forwarded-For", "X-Real-IP", "X_Forwarded-For", "X_Real_IP"} {
 				values = append(values, strings.Join(h.Values(name), "|"))
 			}
 			if !slices.Equal(values, want) {
