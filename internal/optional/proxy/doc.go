@@ -19,6 +19,9 @@
 //   - A write is delivered to an application at most once. If a request may have been delivered but got no
 //     response, the client receives 502. Each write gets a new connection to the application, because the server may
 //     be closing an idle one.
+//   - A read is delivered to the primary's application at most once, unless Rules.ReplicaPaths or Rules.Passthrough lists
+//     it. Reads do share connections to the application. If a reused one breaks before any response, the read is sent
+//     once more, to the same application.
 //   - A GET or HEAD in Rules.ReplicaPaths that gets status 500 on a follower is repeated once on the primary, as a
 //     request that may write. So is one with a cookie that gets status 400. If that yields no response, the client
 //     receives the follower's. For a minute after a slow repetition has failed on the primary, slow ones of
@@ -36,7 +39,7 @@
 //   - The proxy's error pages contain no internal error text.
 //
 // While there is no primary, or the application is not up yet, requests that have not been delivered are held
-// for a limited time instead of failing. Reads are also retried if the connection to the application breaks.
+// for a limited time instead of failing. Reads that cannot have written are also retried if their connection breaks.
 // Request bodies are buffered for retries up to a limit; a larger body is sent only once. An application
 // that is starting or being drained gets no requests. Its reads go to the primary, or to a standby: another follower
 // that has caught up with this node.

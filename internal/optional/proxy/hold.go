@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// errHookPending means that a write was kept from an application that the promote hook may be about to restart. The hook
+// errHookPending means that a request was kept from an application that the promote hook may be about to restart. The hook
 // may have another purpose, so this error never fails a request: one that cannot be held any longer is delivered.
 var errHookPending = errors.New("the promote hook has not finished")
 

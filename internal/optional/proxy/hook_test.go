@@ -24,18 +24,35 @@ func TestWritesWaitForThePromoteHook(t *testing.T) {
 		w.client().async("n1", "POST", "/", ""),
 		w.client().async("n2", "POST", "/", "small"),
 		w.client().async("n2", "GET", "/admin", ""),
+		w.client().async("n1", "GET", "/", ""),                                // the hook could interrupt it, and it cannot be resent
 		w.client().async("n3", "POST", "/", strings.Repeat("x", 2*maxReplay)), // held by the primary
 	}
-	primary.awaitHeld(t, 2)
+	primary.awaitHeld(t, 3)
 	w.node("n2").awaitHeld(t, 2)
 	if primary.requests() != 0 {
 		t.Error("the application received a write during the hook")
 	}
-	w.client().do("n1", "GET", "/", "").want(t, 200, "n1 reads")
+	w.client().do("n3", "GET", "/", "").want(t, 200, "n3 reads")
 	end()
 	for _, write := range writes {
 		(<-write).want(t, 200, "n1 ")
 	}
+}
+
+func TestListedReadDoesNotWaitForThePromoteHook(t *testing.T) {
+	w := newFakeCluster(t, Rules{Hold: patience, ReplicaPaths: []string{"/"}}, counter)
+	w.node("n1").startHook()
+	w.client().do("n1", "GET", "/", "").want(t, 200, "n1 reads")
+}
+
+func TestReadThatCannotWaitForTheHookOfAnOpeningPrimaryIsDelivered(t *testing.T) {
+	w := newFakeCluster(t, Rules{Hold: 30 * time.Millisecond}, counter)
+	primary := w.node("n1")
+	primary.startHook()
+	primary.proxy.cfg.Supervisor.Opening = func() bool { return true }
+	w.node("n2").proxy.cfg.Supervisor.PrimaryOnly = true
+	w.epoch = 0 // not writable yet
+	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads")
 }
 
 func TestWriteThatCannotWaitForTheHookIsDelivered(t *testing.T) {

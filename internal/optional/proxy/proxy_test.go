@@ -206,11 +206,6 @@ func TestBrokenOff(t *testing.T) {
 		if got := w.node("n1").requests(); got != 1 {
 			t.Errorf("%s: the application got it %d times", node, got)
 		}
-		w.node("n1").got = nil
-		// Unlike the POST, a GET is retried. Its bookmark sends it to the primary.
-		r, _ := http.NewRequest("GET", w.node(node).front.URL, nil)
-		r.Header.Set(HeaderBookmark, unknownText)
-		w.client().send(r).want(t, 200, "n1 reads 1")
 	}
 }
 
