@@ -74,6 +74,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	var last *quorum.Ends
 	synced := time.Now() // the durable positions include every commit that was logged before this time
 	for round := 0; ; round++ {
+		h.NoteLease()
 		start := time.Now()
 		if err := h.Shared.TXLog.Sync(ctx); err == nil {
 			synced = start

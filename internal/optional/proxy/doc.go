@@ -80,6 +80,7 @@
 //   - A follower's replica of one database is missing or stuck for over a second: If a read's bookmark may include
 //     commits that this replica lacks, the follower forwards the read to the primary. With a bookmark for the whole
 //     cluster, it does so without waiting for --proxy-wait.
+//   - A follower's replica of one database was last current more than --max-lag ago: The follower forwards all reads.
 //   - The primary cannot replicate one database: Followers keep serving reads. A bookmark for the whole cluster omits
 //     that database's new commits, so clients may read old data from it.
 //   - A read replica has only some of the databases (--take): The replica forwards all reads to the primary, unless

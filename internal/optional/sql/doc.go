@@ -19,7 +19,8 @@
 //     quorum. If the primary fails before then, the next primary is asked whether the request's commits survived.
 //     They are reported as lost only if none of them can have survived (see confirm.go).
 //   - Outside a transaction, a read sees every write that the same node has acknowledged since it started, and
-//     everything that its stream has seen on any node (see fresh.go).
+//     everything that its stream has seen on any node (see fresh.go). Its replica was also current within
+//     --max-lag (see stale.go).
 //   - Large responses stay in the worker, within its memory limit, until the client reads them. The node's own
 //     process does not buffer them, because running out of memory there would cost the primary its lease.
 //

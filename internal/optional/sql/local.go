@@ -89,6 +89,9 @@ func (s *Service) runInWorker(ctx context.Context, q httpapi.SQLRequest, summary
 	if d == nil {
 		return nil, fmt.Errorf("%w: this node has no database %s", errRefused, q.Database)
 	}
+	if !open && !s.Recent(d) {
+		return nil, errStale
+	}
 	release, err := s.reserve(ctx, q.Pipeline, summary, open)
 	if err != nil {
 		return nil, err

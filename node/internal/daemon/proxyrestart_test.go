@@ -15,7 +15,7 @@ import (
 // confirmed, and then quarantined.
 func TestRestartedPrimaryServesPagesOnlyAfterItsFence(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := openIdleShop(t, proxy.Rules{}, thirdHost, func(l *life) { l.base.ExecOn = config.ExecAlways })
+		s := openIdleShop(t, proxy.Rules{}, thirdHost, func(l *life) { l.base.ExecOn, l.base.MaxLag = config.ExecAlways, -1 })
 		former := s.primary
 		for _, h := range s.hosts {
 			h.crash(true)

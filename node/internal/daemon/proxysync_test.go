@@ -32,6 +32,8 @@ type shop struct {
 	*life
 	client *http.Client
 	paths  sync.Map // of the database app, by node ID
+	// onRequest, if it is set before the first request, is called for each one that an application receives.
+	onRequest func()
 }
 
 // The further hosts of a shop with three voters.
@@ -72,6 +74,9 @@ func openShop(t *testing.T, rules proxy.Rules, others []Config, prepare ...func(
 func (s *shop) serve(w http.ResponseWriter, r *http.Request) {
 	id, _, _ := strings.Cut(r.Header.Get("Lsnode-Via"), "/")
 	path, _ := s.paths.Load(id)
+	if s.onRequest != nil {
+		s.onRequest()
+	}
 	_, _ = io.Copy(io.Discard, r.Body) // the client notices a failure
 	if r.URL.Path == "/stream" {
 		fmt.Fprint(w, "please wait")

@@ -37,6 +37,8 @@ type Roles struct {
 
 	lease   atomic.Pointer[cluster.Lease] // set while this node is primary
 	session atomic.Pointer[Session]       // set while this node serves as primary, from before its databases are writable
+	// leasedAt is the last time at which this node is known to have held the lease, or nil.
+	leasedAt atomic.Pointer[time.Time]
 
 	started    time.Time
 	sawPrimary atomic.Int64 // when WithoutPrimary last found a primary, as a duration since started
