@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,7 +17,6 @@ import (
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/api/hrana"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -159,14 +159,13 @@ func startSQLPair(t *testing.T, maxLag time.Duration) *sqlPair {
 	return p
 }
 
-// run sends statements to a node on the stream of a baton. It returns the response and its baton.
-func (p *sqlPair) run(ctx context.Context, on *testNode, baton string, statements ...string) (body, next string, err error) {
-	pipeline := hrana.Pipeline{Baton: baton}
-	for _, statement := range statements {
-		pipeline.Requests = append(pipeline.Requests, hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &statement}})
-	}
-	encoded, err := json.Marshal(pipeline)
-	testenv.Must(p.t, err)
+func executeRequest(statement string) string {
+	return fmt.Sprintf(`{"type":"execute","stmt":{"sql":%q}}`, statement)
+}
+
+// run sends Hrana requests to a node on the stream of a baton. It returns the response and its baton.
+func (p *sqlPair) run(ctx context.Context, on *testNode, baton string, requests ...string) (body, next string, err error) {
+	encoded := fmt.Appendf(nil, `{"baton":%q,"requests":[%s]}`, baton, strings.Join(requests, ","))
 	a, err := on.node.Load().SQL(ctx, httpapi.SQLRequest{Database: "app", Write: on == p.primary, Stream: true, Pipeline: encoded})
 	if err != nil {
 		return "", "", err
@@ -176,10 +175,10 @@ func (p *sqlPair) run(ctx context.Context, on *testNode, baton string, statement
 	return string(a.Body), response.Baton, nil
 }
 
-// readsReplica sends statements and a query to the follower, and reports whether its replica has served them.
-func (p *sqlPair) readsReplica(baton string, statements ...string) (local bool, next string) {
+// readsReplica sends requests and a query to the follower, and reports whether its replica has served them.
+func (p *sqlPair) readsReplica(baton string, requests ...string) (local bool, next string) {
 	p.t.Helper()
-	body, next, err := p.run(p.t.Context(), p.follower, baton, append(statements, "SELECT file FROM pragma_database_list")...)
+	body, next, err := p.run(p.t.Context(), p.follower, baton, append(requests, executeRequest("SELECT file FROM pragma_database_list"))...)
 	testenv.Must(p.t, err)
 	local = strings.Contains(body, p.follower.node.Load().databases.Known("app").Path)
 	if !local && !strings.Contains(body, p.primaryPath) {
@@ -196,7 +195,7 @@ func TestStaleReplicaServesNoSQLRead(t *testing.T) {
 	p.primary.stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	_, _, err := p.run(ctx, p.follower, "", "SELECT 1")
+	_, _, err := p.run(ctx, p.follower, "", executeRequest("SELECT 1"))
 	if e, ok := errors.AsType[*api.SQLError](err); !ok || e.Status != http.StatusServiceUnavailable || !strings.Contains(e.Message, "--max-lag") {
 		t.Errorf("without a primary: got %v, want status 503 and the cause", err)
 	}
@@ -208,13 +207,13 @@ func TestSQLStreamsOutlastAStaleReplica(t *testing.T) {
 	var transaction, withState string
 	p.follower.waitFor("streams on the replica", func() bool {
 		var first, second bool
-		first, transaction = p.readsReplica("", "BEGIN")
-		second, withState = p.readsReplica("", "PRAGMA case_sensitive_like=1")
+		first, transaction = p.readsReplica("", executeRequest("BEGIN"))
+		second, withState = p.readsReplica("", `{"type":"store_sql","sql_id":1,"sql":"SELECT 1"}`)
 		return first && second
 	})
 	resume := sync.OnceFunc(p.follower.node.Load().databases.Known("app").LockContent())
 	defer resume()
-	_, _, err := p.run(t.Context(), p.primary, "", "INSERT INTO t VALUES(1)")
+	_, _, err := p.run(t.Context(), p.primary, "", executeRequest("INSERT INTO t VALUES(1)"))
 	testenv.Must(t, err)
 	p.follower.waitFor("a forwarded read", func() bool { local, _ := p.readsReplica(""); return !local })
 	if local, _ := p.readsReplica(transaction); !local {
