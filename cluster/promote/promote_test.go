@@ -162,3 +162,20 @@ func TestChooseNeedsMajorityAndSelf(t *testing.T) {
 		})
 	}
 }
+
+func TestCandidateThatLacksConfirmedWritesHandsOverInsteadOfFetching(t *testing.T) {
+	for name, tt := range map[string]struct {
+		self, holder Answer
+		want         string
+	}{
+		"is behind":           {answer("a", pos(3, 19)), answer("b", pos(3, 20)), "b"},
+		"has caught up":       {answer("a", pos(3, 20)), answer("b", pos(3, 20)), ""},
+		"the holder declines": {answer("a", pos(3, 19)), answer("b", pos(3, 20)).noPromote(), ""},
+	} {
+		got, err := Choose(Input{Self: "a", Voters: []string{"a", "b"}, Databases: []string{"app"}, Timeline: line,
+			Answers: []Answer{tt.self, tt.holder}, LacksConfirmed: true})
+		if err != nil || got.HandOver != tt.want {
+			t.Errorf("%s: hands over to %q, want %q, %v", name, got.HandOver, tt.want, err)
+		}
+	}
+}
