@@ -26,7 +26,13 @@ type Status struct {
 	Paused    *struct {
 		By string `json:"by"`
 	} `json:"paused"`
-	Token TokenStatus `json:"token"`
+	Token    TokenStatus `json:"token"`
+	Problems []Problem   `json:"problems"`
+}
+
+// Problem is a finding that fails the health check.
+type Problem struct {
+	Message string `json:"message"`
 }
 
 // TokenStatus identifies the cluster token that the node uses and describes any rotation in progress.

@@ -27,9 +27,16 @@ func (n *Node) Traffic() (t Traffic, err error) {
 // Throttle limits a host's link to the given bits per second in each direction. Packets that would wait for more
 // than 100 ms are dropped.
 func (n *Network) Throttle(host int, bits int64) error {
+	return n.changeQueues(host, "replace", "tbf", "rate", fmt.Sprintf("%dbit", bits), "burst", "16k", "latency", "100ms")
+}
+
+// Unthrottle undoes [Network.Throttle].
+func (n *Network) Unthrottle(host int) error { return n.changeQueues(host, "delete") }
+
+// changeQueues runs "tc qdisc" on both ends of a host's link.
+func (n *Network) changeQueues(host int, verb string, args ...string) error {
 	for space, link := range map[Namespace]string{n.Hub(): fmt.Sprintf("p%d", host), n.Space(host): "eth0"} {
-		if err := runTool("tc", "-n", space.name, "qdisc", "replace", "dev", link, "root", "tbf",
-			"rate", fmt.Sprintf("%dbit", bits), "burst", "16k", "latency", "100ms"); err != nil {
+		if err := runTool(append([]string{"tc", "-n", space.name, "qdisc", verb, "dev", link, "root"}, args...)...); err != nil {
 			return err
 		}
 	}

@@ -17,7 +17,7 @@ import (
 const rigFaults = "crashes,stalls,network,several,vote,emptied,replaced,full-primary,full-follower," + s3Down
 
 // rigTopologies leaves out the topology with read replicas, because its rollbacks remove confirmed commits.
-const rigTopologies = threeHosts + "," + votingArchive + ",witness"
+const rigTopologies = threeHosts + "," + votingArchive + "," + withWitness
 
 // faultsPerRig limits the lifetime of one cluster, and so the size of its logs.
 const faultsPerRig = 8
@@ -59,8 +59,8 @@ func RigPlans(seed uint64, only string) (plans []RigPlan, err error) {
 		}
 	}
 	if len(plans) == 0 {
-		return nil, fmt.Errorf("plan %q: there is no such combination; faults and groups are %s,%s; topologies are %s",
-			only, rigFaults, failoverGroup, rigTopologies)
+		return nil, fmt.Errorf("plan %q: there is no such combination; faults and groups are %s,%s,%s; topologies are %s",
+			only, rigFaults, failoverGroup, lagGroup, rigTopologies)
 	}
 	rng.Shuffle(len(plans), func(i, j int) { plans[i], plans[j] = plans[j], plans[i] })
 	return plans, nil
@@ -76,7 +76,7 @@ func offeredFaults(t topology) (offered []fault) {
 	if t.name == threeHosts {
 		offered = append(offered, failovers...)
 	}
-	return offered
+	return append(offered, lags[t.name]...)
 }
 
 // Rig is a cluster with this package's faults, for a suite that has its own clients and checks. Its own load is only
@@ -93,7 +93,7 @@ type Rig struct {
 func NewRig(o Options, p RigPlan, startServer func(*testcluster.Node) (*app.Child, error)) (_ *Rig, err error) {
 	var first fault
 	if len(p.Faults) > 0 {
-		if first, err = find(slices.Concat(faults, failovers), p.Faults[0]); err != nil {
+		if first, err = find(slices.Concat(faults, failovers, lags[p.Topology]), p.Faults[0]); err != nil {
 			return nil, err
 		}
 	}

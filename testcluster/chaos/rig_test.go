@@ -21,6 +21,7 @@ func TestRigPlansHaveEachFaultOnce(t *testing.T) {
 	}
 	for name, want := range map[string]int{
 		"kill-host/three": 1, "kill-host/witness": 1, "store-cut/archive": 1, "nats-down/three": 1, "kill-successor/three": 1,
+		"lag-follower/three": 1, "lag-majority/three": 1, "lag-standby/witness": 1, "lag-standby/three": 0,
 		"kill-host/replicas": 0, "store-cut/three": 0, "file-removed/three": 0, "kill-successor/witness": 0,
 	} {
 		if count[name] != want {

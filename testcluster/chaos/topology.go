@@ -38,6 +38,7 @@ type extra struct {
 const (
 	threeHosts    = "three"
 	votingArchive = "archive"
+	withWitness   = "witness"
 )
 
 // twoHostFaults are the faults that apply to both topologies with two hosts.
@@ -55,7 +56,7 @@ var topologies = []topology{
 		prepare: (*setup).withVotingArchive, ready: (*injector).awaitArchiveVote,
 	},
 	{
-		name: "witness", description: "two hosts and a witness", hosts: 2, extras: []extra{{witness: true}},
+		name: withWitness, description: "two hosts and a witness", hosts: 2, extras: []extra{{witness: true}},
 		faults: twoHostFaults, ready: (*injector).awaitThreeVoters,
 	},
 	{

@@ -29,7 +29,7 @@ var localReads = []string{"--exec-on", "always"}
 
 var scripts = []script{
 	{"isolated primary", nil,
-		[]*workload{sqlRetry, execRetry, driverRetry, proxyRetry, isolatedLink, sqlSyncedRead, sqlLockedRead, noWait, plainRead},
+		[]*workload{sqlRetry, execRetry, driverRetry, proxyRetry, proxyLink, sqlSyncedRead, sqlLockedRead, noWait, plainRead},
 		(*stage).isolatePrimary},
 	{"isolated primary with --proxy-sync=false", []string{"--proxy-sync=false"},
 		[]*workload{sqlRegister, proxyNoSync, linkNoSync}, (*stage).isolatePrimary},

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"time"
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/consistency/model"
@@ -14,18 +13,6 @@ import (
 // proxy sends the operation to the application through the node's proxy.
 func (c *client) proxy(ctx context.Context, n *testcluster.Node, o *model.Op) {
 	c.visit(ctx, n, o, proxyAddress+"/plain")
-}
-
-// proxyWithRetries retries a write through the proxy, which confirms an earlier attempt only for a limited time.
-func (c *client) proxyWithRetries(ctx context.Context, n *testcluster.Node, o *model.Op) {
-	var lastAttempt time.Duration
-	retrying(func(c *client, ctx context.Context, n *testcluster.Node, o *model.Op) {
-		lastAttempt = now()
-		c.proxy(ctx, n, o)
-	})(c, ctx, n, o)
-	if model.LateRetry(o, lastAttempt) {
-		o.Outcome, o.Reason = model.Unknown, "late retry"
-	}
 }
 
 // link sends a write as a GET through the node's proxy, to a path that no flag lists. Clients and proxies may repeat a GET,
@@ -37,13 +24,6 @@ func (c *client) link(ctx context.Context, n *testcluster.Node, o *model.Op) {
 		o.Outcome, o.Reason = model.Unknown, "repeated"
 	case o.Outcome == model.Refused: // this may be the result of a repetition
 		o.Outcome = model.Unknown
-	}
-}
-
-// linkUnlessLagging is like link, but expects no confirmation if the proxy may have stopped waiting for the followers.
-func (c *client) linkUnlessLagging(ctx context.Context, n *testcluster.Node, o *model.Op) {
-	if c.link(ctx, n, o); o.Outcome == model.OK && model.SlowLink(now()-o.Call) {
-		o.Outcome, o.Reason = model.Unknown, "slow link"
 	}
 }
 

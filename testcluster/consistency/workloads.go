@@ -52,16 +52,13 @@ var (
 	driverAppend   = &workload{name: "driver-append", kinds: list[:1], perform: (*client).driver}
 	driverRetry    = &workload{name: "driver-retry", kinds: idempotent, perform: retrying((*client).driver)}
 	proxyRegister  = &workload{name: "proxy-register", kinds: register, perform: (*client).proxy}
-	proxyRetry     = &workload{name: "proxy-retry", kinds: idempotent, perform: (*client).proxyWithRetries}
-	proxyLink      = &workload{name: "proxy-link", kinds: idempotent, perform: (*client).linkUnlessLagging}
+	proxyRetry     = &workload{name: "proxy-retry", kinds: idempotent, perform: retrying((*client).proxy)}
+	proxyLink      = &workload{name: "proxy-link", kinds: idempotent, perform: (*client).link}
 	proxyBookmark  = &workload{name: "proxy-bookmark", kinds: list, perform: (*client).proxy, reads: model.Monotonic, carries: byBookmark}
 	proxyCookies   = &workload{name: "proxy-cookies", kinds: list, perform: (*client).proxy, reads: model.Monotonic, carries: byCookies}
 
 	promises = []*workload{sqlRegister, sqlRetry, sqlArchive, sqlSyncedRead, sqlLockedRead, sqlTransaction, sqlSameNode,
 		sqlBookmark, sqlStream, execRetry, proxyRegister, proxyRetry, proxyLink, proxyBookmark, proxyCookies, driverAppend, driverRetry}
-
-	// isolatedLink allows no exception for lagging followers, so it runs only under a scripted fault without them.
-	isolatedLink = &workload{name: "proxy-link-isolated", kinds: idempotent, perform: (*client).link}
 )
 
 // The controls use a weaker level than their check requires. They run only under the scripted faults that break them.

@@ -6,23 +6,6 @@ import (
 	"time"
 )
 
-// proxyRetryWindow is how long after a commit the proxy still confirms it with a retry that changes nothing
-// (docs/reference/proxy.md).
-const proxyRetryWindow = 10 * time.Second
-
-// LateRetry reports whether a write that the proxy answered with success is nevertheless unconfirmed, because its last
-// attempt changed nothing and started too long after the first. The duration of the last attempt does not count.
-func LateRetry(o *Op, lastAttempt time.Duration) bool {
-	changedNothing := o.Outcome == OK && o.Result == ""
-	return changedNothing && lastAttempt-o.Call > proxyRetryWindow
-}
-
-// proxyReadWait is how long the proxy lets a read wait for followers that lag (docs/reference/proxy.md).
-const proxyReadWait = 500 * time.Millisecond
-
-// SlowLink reports whether a successful GET has taken so long that its write may be unconfirmed.
-func SlowLink(took time.Duration) bool { return took >= proxyReadWait }
-
 // captureWait is how long a SQL read on the primary waits for capture (docs/reference/sql.md).
 const captureWait = time.Second
 

@@ -135,20 +135,6 @@ func TestOnlyAFormerPrimaryMayOmitACommitFromItsBookmark(t *testing.T) {
 	}
 }
 
-func TestRetryIsLateOnlyIfItsLastAttemptStartsLate(t *testing.T) {
-	o := &Op{Kind: Add, Outcome: OK, Call: time.Minute, Return: time.Hour}
-	if LateRetry(o, o.Call+10*time.Second) {
-		t.Error("a slow response makes a timely retry late")
-	}
-	if !LateRetry(o, o.Call+11*time.Second) {
-		t.Error("a retry after 11 s is not late")
-	}
-	o.Result = row("a")
-	if LateRetry(o, o.Call+11*time.Second) {
-		t.Error("a retry that changes the row is late")
-	}
-}
-
 func TestViolationNamesTheOperation(t *testing.T) {
 	ops := parse("add +a; add +b; add +c; add +d refused")
 	v := Judge(Row{Ops: ops, Final: row("ac")}, time.Minute)
