@@ -33,6 +33,7 @@ func (s *shop) order() []*shopVisit {
 }
 
 func TestWriteIsHeldWhileAnImportLacksAQuorum(t *testing.T) {
+	testenv.Extended(t, "simulates a slow transfer of minutes")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{}, thirdHost)
 		s.addTenant()
@@ -53,6 +54,7 @@ func TestWriteIsHeldWhileAnImportLacksAQuorum(t *testing.T) {
 
 // The second import is not on a quorum when the hold ends, so the orders wait for it after the application's response.
 func TestLaterCommitsProlongNoHoldAndAllWaitsAreLimited(t *testing.T) {
+	testenv.Extended(t, "simulates a slow transfer of minutes")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{}, thirdHost)
 		s.slowImport(61 * time.Second)
@@ -68,6 +70,7 @@ func TestLaterCommitsProlongNoHoldAndAllWaitsAreLimited(t *testing.T) {
 }
 
 func TestHeldWriteGoesToTheNextPrimary(t *testing.T) {
+	testenv.Extended(t, "simulates a slow transfer of minutes")
 	t.Parallel()
 	virtualtest.RunSub(t, "failover", func(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{}, thirdHost)
