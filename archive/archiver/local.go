@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -160,7 +161,8 @@ func describe(ctx context.Context, s store.Store, last restore.Step,
 	if c = (layout.Contents{Epoch: goal.Epoch, Time: h.Time}); !layout.Lost(o.Meta) {
 		c, err = layout.ParseContents(o.Meta)
 	}
-	h.Min, h.Max, h.Time, c.Pre, c.Post = 1, goal.TXID, c.Time, 0, goal.Checksum
+	h.Min, h.Max, h.Time = 1, goal.TXID, c.Time
+	c.Pre, c.Post, c.First = 0, goal.Checksum, time.Time{}
 	return h, c, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
@@ -145,6 +146,8 @@ type Contents struct {
 	Pre   walstream.Checksum // database checksum before the segment; zero for a snapshot
 	Post  walstream.Checksum // database checksum after the segment
 	Time  time.Time          // time of the segment's last commit
+	// First is the time of the segment's first commit. It is zero for a snapshot, and for a segment of an earlier version.
+	First time.Time
 	// Sum is the CRC-32C of the object's bytes. The checksum inside a segment covers only the uncompressed
 	// pages, whereas Sum also detects changes to their compressed form.
 	Sum uint32
@@ -155,7 +158,9 @@ const (
 	metaPre   = "lsnode-pre"
 	metaPost  = "lsnode-post"
 	metaSum   = "lsnode-crc32c"
-	metaMeta  = "lsnode-meta-crc32c" // key of the checksum over the other metadata values
+	metaMeta  = "lsnode-meta-crc32c" // key of the checksum over the values above and the time
+	// metaFirst has a checksum of its own, because earlier versions verify metaMeta without it.
+	metaFirst = "lsnode-first"
 )
 
 // Meta encodes c as object metadata.
@@ -166,7 +171,26 @@ func (c Contents) Meta() store.Meta {
 		store.MetaTime: c.Time.UTC().Format(time.RFC3339Nano),
 	}
 	m[metaMeta] = sumMeta(m)
+	if !c.First.IsZero() {
+		m[metaFirst] = encodeFirst(c.First, m)
+	}
 	return m
+}
+
+// encodeFirst returns the value of metaFirst. Its checksum ties the time to the other metadata in m.
+func encodeFirst(first time.Time, m store.Meta) string {
+	text := first.UTC().Format(time.RFC3339Nano)
+	return text + "/" + sumText([]byte(text+" "+m[metaMeta]))
+}
+
+// parseFirst is the inverse of encodeFirst. A damaged value counts as missing, because no restore depends on it.
+func parseFirst(m store.Meta) time.Time {
+	text, _, _ := strings.Cut(m[metaFirst], "/")
+	first, err := time.Parse(time.RFC3339Nano, text)
+	if err != nil || encodeFirst(first, m) != m[metaFirst] {
+		return time.Time{}
+	}
+	return first
 }
 
 // Recorded reports whether c has database checksums. They are missing in a Litestream backup, and for a segment
@@ -211,7 +235,7 @@ func ParseContents(m store.Meta) (c Contents, err error) {
 	if err != nil {
 		return fail(err)
 	}
-	c.Sum = uint32(sum)
+	c.Sum, c.First = uint32(sum), parseFirst(m)
 	if c.Time, err = time.Parse(time.RFC3339Nano, m[store.MetaTime]); err != nil {
 		return fail(err)
 	}

@@ -103,3 +103,26 @@ func TestIsSegment(t *testing.T) {
 		}
 	}
 }
+
+// Earlier versions verify the other keys, so the time of the first commit must not change any of them.
+func TestFirstCommitTimeIsAnOptionalKey(t *testing.T) {
+	old := Contents{Epoch: 3, Pre: 1 << 63, Post: 1<<63 | 5, Time: time.Date(2026, 1, 2, 3, 4, 5, 678, time.UTC), Sum: 0xabcdef01}
+	c := old
+	c.First = old.Time.Add(-time.Minute)
+	meta := c.Meta()
+	if got, err := ParseContents(meta); err != nil || got != c {
+		t.Fatalf("ParseContents() = %+v, %v, want %+v", got, err, c)
+	}
+	value := meta[metaFirst]
+	for bit := range 8 * len(value) {
+		b := []byte(value)
+		b[bit/8] ^= 1 << (bit % 8)
+		meta[metaFirst] = string(b)
+		if got, err := ParseContents(meta); err != nil || got != old {
+			t.Errorf("with the damaged value %q, ParseContents() = %+v, %v, want %+v", b, got, err, old)
+		}
+	}
+	if delete(meta, metaFirst); !maps.Equal(meta, old.Meta()) {
+		t.Errorf("the other keys are %v, want %v", meta, old.Meta())
+	}
+}

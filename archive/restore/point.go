@@ -59,6 +59,7 @@ func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*
 			err = fmt.Errorf("%w; it has transaction %d, but %s only has transaction %d", err, p.Position.TXID,
 				next.Store.URL(), next.Position.TXID)
 			next.doubt(fmt.Sprintf("%s: %v", p.Store.URL(), err))
+			next.Plan.noteOmitted(p.Time)
 			if !conclusive(err) {
 				next.unreadable = fmt.Errorf("%s: %w", p.Store.URL(), err)
 			}

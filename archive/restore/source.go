@@ -311,9 +311,12 @@ func (s *Source) planFrom(ctx context.Context, chain Chain, t Target) (_ *Plan, 
 		return nil, fmt.Errorf("plan restore: %w", err)
 	}
 	if doubt != "" {
-		plan.Inexact = &Inexact{Requested: t.Time, TXID: plan.TXID, Doubt: doubt}
+		plan.Inexact = &Inexact{Requested: t.Time, TXID: plan.TXID, Next: chain.nearestRestorable(plan.TXID+1, 1), Doubt: doubt}
 	} else if t.TXID == 0 && !t.Time.IsZero() {
 		plan.Inexact = s.inexact(ctx, plan, t.Time)
+	}
+	if plan.Inexact != nil {
+		plan.NoteFirstOmitted(s.firstCommitAfter(ctx, chain, plan.TXID))
 	}
 	return plan, nil
 }

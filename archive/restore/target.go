@@ -21,7 +21,8 @@ import (
 // snapshot. These are the restore points.
 //
 // A TXID must be a restore point. A time selects the latest restore point at or before it. If the next segment
-// may also hold commits from before that time, [Plan.Inexact] is set.
+// may also hold commits from before that time, [Plan.Inexact] is set. [Point.RejectKnownLoss] and
+// [Point.RejectPossibleLoss] limit the age of those commits.
 //
 // A target can fail with these errors:
 //   - [ErrBetween], for a TXID between two restore points, or a time within a gap in the archive.

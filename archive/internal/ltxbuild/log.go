@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/ltxfile"
@@ -34,22 +33,22 @@ type Log interface {
 // stops after the given TXID or at the end of the log. The callback can stop it earlier by returning true for a
 // transaction, which is then not added.
 //
-// Collect returns the position and commit time of the last transaction added. The error wraps [ErrGap] if the
-// log does not contain the starting position, the page size changes, or nothing was added.
+// Collect returns the position of the last transaction added, and the segment's metadata without the file's checksum.
+// The error wraps [ErrGap] if the log does not contain the starting position, the page size changes, or nothing was added.
 func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from walstream.Position,
-	until walstream.TXID, enough func(*walstream.Txn) bool) (last walstream.Position, at time.Time, err error) {
+	until walstream.TXID, enough func(*walstream.Txn) bool) (last walstream.Position, contents layout.Contents, err error) {
 	start, ok := log.At(db, from.TXID)
 	if !ok || start.TXID != from.TXID || start.Checksum != from.Checksum {
-		return last, at, fmt.Errorf("%w %s: its position at that transaction is %s", ErrGap, from, start)
+		return last, contents, fmt.Errorf("%w %s: its position at that transaction is %s", ErrGap, from, start)
 	}
 	for t, err := range log.Since(db, start) {
 		switch {
 		case errors.Is(err, txlog.ErrTruncated), errors.Is(err, txlog.ErrNotOnTimeline):
-			return last, at, fmt.Errorf("%w %s: %w", ErrGap, from, err)
+			return last, contents, fmt.Errorf("%w %s: %w", ErrGap, from, err)
 		case err != nil:
-			return last, at, err
+			return last, contents, err
 		case ctx.Err() != nil:
-			return last, at, ctx.Err()
+			return last, contents, ctx.Err()
 		}
 		if t.Kind != walstream.KindPages {
 			continue
@@ -61,14 +60,18 @@ func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from
 			if errors.Is(err, ltxfile.ErrPageSize) {
 				err = fmt.Errorf("%w %s: %w", ErrGap, from, err)
 			}
-			return last, at, err
+			return last, contents, err
 		}
-		last, at = t.Post, t.Time
+		if last.IsZero() {
+			contents.Pre, contents.First = from.Checksum, t.Time
+		}
+		last = t.Post
+		contents.Epoch, contents.Post, contents.Time = last.Epoch, last.Checksum, t.Time
 	}
 	if last.IsZero() {
-		return last, at, fmt.Errorf("%w %s, up to %s", ErrGap, from, until)
+		return last, contents, fmt.Errorf("%w %s, up to %s", ErrGap, from, until)
 	}
-	return last, at, nil
+	return last, contents, nil
 }
 
 // Segment rebuilds the archive segment s from the transaction log, using dir for temporary files. It returns
@@ -81,13 +84,13 @@ func Segment(ctx context.Context, dir string, log Log, db string,
 	from.TXID = s.Min - 1
 	c := ltxfile.NewCollector(dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
-	last, at, err := Collect(ctx, c, log, db, from, s.Max, func(*walstream.Txn) bool { return false })
+	last, contents, err := Collect(ctx, c, log, db, from, s.Max, func(*walstream.Txn) bool { return false })
 	if err == nil && last.TXID != s.Max {
 		err = fmt.Errorf("%w %s: no log entry ends at transaction %s", ErrGap, from, s.Max)
 	}
 	if err != nil {
 		return nil, layout.Contents{}, err
 	}
-	f, err := c.Build(ctx, ltxfile.Header{Min: s.Min, Max: s.Max, Time: at}, nil)
-	return f, layout.Contents{Epoch: last.Epoch, Pre: from.Checksum, Post: last.Checksum, Time: at}, err
+	f, err := c.Build(ctx, ltxfile.Header{Min: s.Min, Max: s.Max, Time: contents.Time}, nil)
+	return f, contents, err
 }

@@ -16,7 +16,7 @@ import (
 type pointFlags struct {
 	TXID      string `name:"txid" help:"Use the state after this transaction ID, in decimal or as 16 hex digits." placeholder:"X"`
 	Timestamp string `help:"Use the state at this time, such as \"2006-01-02 15:04\" in local time, 2006-01-02T15:04:05Z, \"yesterday 14:00\", or 2d for two days ago." placeholder:"T"`
-	OrBefore  bool   `help:"If the archive lacks that exact point, use the nearest earlier one."`
+	OrBefore  bool   `help:"If the archive lacks that exact point, use the nearest earlier one, even if it lacks commits from over 5 s before --timestamp."`
 	Exact     bool   `help:"Fail instead of warning if --timestamp falls between two restore points, so that earlier commits may be missing."`
 }
 

@@ -134,7 +134,8 @@ func (c *restoreCmd) commandFor(point *restore.Point, target restore.Target) str
 // fails, it tries another. It returns the database's name and the restore point that was used.
 //
 // The nearest restore point may lack some commits made before the requested time. With the exact option, that
-// is an error. It always is if an unreadable destination may have those commits.
+// is an error. It always is if an unreadable destination may have those commits. Without target.Before, it also is if
+// one of them is known to exceed [restore.Tolerance].
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)
@@ -145,6 +146,9 @@ func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Targ
 			return err
 		}
 		if err := from.Plan.RequireExact(); exact && err != nil {
+			return err
+		}
+		if err := from.RejectKnownLoss(); !target.Before && err != nil {
 			return err
 		}
 		o.Progress = with.Progress

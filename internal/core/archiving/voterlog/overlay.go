@@ -66,6 +66,7 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Poin
 	c := ltxfile.NewCollector(dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
 	from, next := at, at // start positions of the current segment and of the next transaction
+	var first time.Time  // of the current segment's first commit
 	for r, err := range source.records(ctx) {
 		if err != nil {
 			return err
@@ -89,10 +90,13 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Poin
 		if !r.Last {
 			continue
 		}
+		if next == from {
+			first = r.Time
+		}
 		if next = r.Post; !ends[next.TXID] {
 			continue
 		}
-		if err := s.addSegment(ctx, c, manifest, from, next, r.Time); err != nil {
+		if err := s.addSegment(ctx, c, manifest, from, next, first, r.Time); err != nil {
 			return err
 		}
 		if err := c.Close(); err != nil {
@@ -119,15 +123,15 @@ func (s *Overlay) pageSize(ctx context.Context, key string) (uint32, error) {
 
 // addSegment builds a segment from the pages collected in c.
 func (s *Overlay) addSegment(ctx context.Context, c *ltxfile.Collector, manifest layout.Epoch, from, to walstream.Position,
-	at time.Time) error {
+	first, at time.Time) error {
 	f, err := c.Build(ctx, ltxfile.Header{Min: from.TXID + 1, Max: to.TXID, Time: at}, nil)
 	if err != nil {
 		return err
 	}
-	contents := layout.Contents{Epoch: to.Epoch, Pre: from.Checksum, Post: to.Checksum, Time: at, Sum: f.Sum}
+	contents := layout.Contents{Epoch: to.Epoch, Pre: from.Checksum, Post: to.Checksum, First: first, Time: at, Sum: f.Sum}
 	level := layout.LevelRaw
 	if from.IsZero() {
-		level = layout.LevelSnapshot
+		level, contents.First = layout.LevelSnapshot, time.Time{}
 	}
 	key := layout.EpochFolder(manifest.Database, manifest.Epoch,
 		s.Directory()).Key(layout.Segment{Level: level, Min: from.TXID + 1, Max: to.TXID})
