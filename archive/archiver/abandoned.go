@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -8,25 +9,41 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ReviewAbandoned queries [Config.Unaccepted] again for a database, so that accepted epochs can expire.
-func (a *Archiver) ReviewAbandoned(name string) {
+// ReviewAbandoned queries [Config.Unaccepted] again for a database, so that accepted epochs can expire, and records the
+// result in the archive. It only logs a failure, because the next search for expired objects retries.
+func (a *Archiver) ReviewAbandoned(ctx context.Context, name string) {
 	a.mu.Lock()
 	d := a.databases[name]
 	a.mu.Unlock()
-	if d != nil {
-		a.reviewAbandoned(d)
+	if d == nil || len(a.abandonedEpochs(d)) == 0 {
+		return
+	}
+	a.reviewAbandoned(d)
+	if err := a.recordAbandoned(ctx, d); err != nil {
+		a.cfg.Logger.Warn("cannot record the acceptance in the archive; retrying", "database", name, "error", err)
 	}
 }
 
 // reviewAbandoned updates the planner's list of abandoned epochs that must not expire.
 func (a *Archiver) reviewAbandoned(d *Database) {
+	d.reviewing.Lock()
+	defer d.reviewing.Unlock()
+	a.reviewAbandonedLocked(d, nil)
+}
+
+// reviewAbandonedLocked also adds the epochs that the archive holds. The caller holds d.reviewing.
+func (a *Archiver) reviewAbandonedLocked(d *Database, held []walstream.Epoch) {
 	if a.cfg.Unaccepted == nil {
 		return
 	}
-	d.reviewing.Lock()
-	defer d.reviewing.Unlock()
 	recorded := a.abandonedEpochs(d)
-	unaccepted := a.cfg.Unaccepted(d.name, recorded)
+	known := union(recorded, held)
+	unaccepted := a.cfg.Unaccepted(d.name, known)
+	if n := len(unaccepted); n > 0 {
+		// A node ignores an epoch below the last one that it has reported, so its absence proves no acceptance.
+		earlier, _ := slices.BinarySearch(known, unaccepted[n-1])
+		unaccepted = union(known[:earlier], unaccepted)
+	}
 	if slices.Equal(unaccepted, recorded) {
 		return
 	}
@@ -66,4 +83,9 @@ func neededToRestore(epochs []walstream.Epoch, folders []*epochFolder) map[walst
 		}
 	}
 	return needed
+}
+
+// union returns the epochs of both lists in ascending order.
+func union(a, b []walstream.Epoch) []walstream.Epoch {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

@@ -67,6 +67,8 @@ type Database struct {
 	reviewing vtime.Mutex   // serializes [Archiver.reviewAbandoned]
 	tasks     [lanes]*task
 
+	abandonments abandonments // guarded by reviewing
+
 	// Guarded by a.mu:
 	plan      *planner
 	forgotten bool // the database was removed by Forget

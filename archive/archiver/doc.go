@@ -43,6 +43,7 @@
 //   - Before it deletes an expired object, the archiver records the decision in the Raft state and waits for a
 //     grace period.
 //   - Expired objects are not deleted while this host's clock disagrees with that of the store or another node.
+//   - The hold on abandoned commits is stored before the first upload of the epoch that abandons them.
 //   - Finding and deleting expired objects needs no successful write to the store, so a full store recovers.
 //
 // The package does not elect the primary or decide who owns the archive. It relies on [Node] for both.

@@ -145,7 +145,7 @@ func dropObjects(ctx context.Context, s store.Store, name string, epoch walstrea
 	return deleted, nil
 }
 
-// finishDrop deletes the manifest and the marks that the incarnations up to end leave behind. If the name was reused,
+// finishDrop deletes the manifest, the holds and the marks that the incarnations up to end leave behind. If the name was reused,
 // the mark at end stays, because it is the start of the next incarnation.
 //
 // It holds the name's semaphore, so a database that reuses the name meanwhile starts to upload only afterwards, and
@@ -156,11 +156,11 @@ func (a *Archiver) finishDrop(ctx context.Context, s store.Store, name string, e
 		return err
 	}
 	defer unlock()
-	_, marks, err := restore.NewSource(s, name).Marks(ctx)
+	index, err := restore.NewSource(s, name).Index(ctx)
 	if err != nil {
 		return err
 	}
-	want := a.cfg.Registry.Registration(name)
+	marks, want := index.Marks, a.cfg.Registry.Registration(name)
 	if !a.cfg.Registry.Valid() {
 		return errDeposed
 	}
@@ -169,6 +169,12 @@ func (a *Archiver) finishDrop(ctx context.Context, s store.Store, name string, e
 		whole := Range{Epoch: end.Epoch, Folder: true}
 		if err = f.list(ctx, s, name); err == nil && len(f.keys(layout.Folder{}, whole)) == 0 {
 			_, err = removeRange(ctx, s, name, f, whole)
+		}
+	}
+	for _, r := range index.Abandonments {
+		dropped := unused || r.Epoch < end.Epoch
+		if err == nil && dropped {
+			err = s.Delete(ctx, r.Key(name))
 		}
 	}
 	var next time.Time

@@ -20,12 +20,14 @@ import (
 //
 // The archive may extend past that position, with commits that the cluster discarded after losing its quorum.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
-	epochs, marks, err := restore.NewSource(s, d.name).Marks(ctx)
+	index, err := restore.NewSource(s, d.name).Index(ctx)
 	if err != nil {
 		return err
 	}
-	a.reviewAbandoned(d) // a new primary learns of the epochs that its predecessor has found
-	lastReport := a.cfg.Node.Report(d.name)
+	if err := a.loadAbandoned(ctx, s, d, index); err != nil {
+		return err
+	}
+	epochs, marks, lastReport := index.Epochs, index.Marks, a.cfg.Node.Report(d.name)
 	for _, epoch := range slices.Backward(epochs) {
 		if !marks.Newest().Spans(epoch) {
 			break

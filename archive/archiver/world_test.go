@@ -80,6 +80,8 @@ type world struct {
 	reading                  atomic.Int32 // number of open sources
 	checkpointWaits, closing atomic.Bool  // reported to the holder of a source
 
+	unaccepted []walstream.Epoch // the result of Config.Unaccepted; set it between terms
+
 	renewal  walstream.Header // returned by SchemaRenewal
 	archiver *Archiver
 	end      func()
@@ -247,6 +249,7 @@ func (w *world) start(p Policy) {
 		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
 		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
 		Name: w.name, Meta: func(string) store.Meta { return meta },
+		Unaccepted: func(string, []walstream.Epoch) []walstream.Epoch { return w.unaccepted },
 		Agree: func(string, time.Time) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()

@@ -69,13 +69,15 @@ func (a *Archiver) Forget(name string) {
 }
 
 // ReviewAbandoned calls [archiver.Archiver.ReviewAbandoned] for all destinations. It does nothing if a is nil.
-func (a *Archiver) ReviewAbandoned(name string) {
+func (a *Archiver) ReviewAbandoned(ctx context.Context, name string) {
 	if a == nil {
 		return
 	}
+	var reviews sync.WaitGroup
 	for _, p := range a.destinations {
-		p.ReviewAbandoned(name)
+		reviews.Go(func() { p.ReviewAbandoned(ctx, name) })
 	}
+	reviews.Wait()
 }
 
 // Status returns the status of a database at each destination, in configuration order.

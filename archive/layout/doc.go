@@ -9,6 +9,7 @@
 //	DATABASE/EPOCH16/0001/… 0003/…                     compacted: 30 s, 5 min, 1 h
 //	DATABASE/EPOCH16/0009/0000000000000001-TXID16.ltx  snapshots
 //	DATABASE/mark-SEQ8-KIND-EPOCH16-TXID16             unregistration, deletion and reuse; see Mark
+//	DATABASE/abandoned-EPOCH16, accepted-EPOCH16       the hold on abandoned commits, and its end; see Abandonment
 //
 // In object stores and in directories, an epoch's folder has the layout of a Litestream v0.5 backup. Litestream
 // can therefore restore from an unencrypted folder that holds a snapshot. Sources: Litestream's

@@ -18,28 +18,43 @@ type scope struct {
 	mark layout.Mark // the newest mark of the name
 }
 
-// Marks returns the epochs that have a folder, as [Source.Epochs] does, and the database's marks. It takes one
-// listing, unless the folders could be generations of Litestream 0.3, which it omits.
-func (s *Source) Marks(ctx context.Context) (epochs []walstream.Epoch, marks layout.Marks, err error) {
+// Index holds the entries of a database's directory.
+type Index struct {
+	Epochs       []walstream.Epoch // those that have a folder, as [Source.Epochs] returns them
+	Marks        layout.Marks
+	Abandonments []layout.Abandonment
+}
+
+// Index lists the database's directory. It takes one listing, unless the folders could be generations of
+// Litestream 0.3, which it omits.
+func (s *Source) Index(ctx context.Context) (index Index, err error) {
 	for o, err := range s.store.List(ctx, s.database+"/", "", true) {
 		if err != nil {
-			return nil, nil, fmt.Errorf("list epochs of %s: %w", s.database, err)
+			return Index{}, fmt.Errorf("list epochs of %s: %w", s.database, err)
 		}
 		if m, ok := layout.ParseMark(o.Key); ok {
 			m.Written = o.Modified
-			marks = append(marks, m)
+			index.Marks = append(index.Marks, m)
+		} else if a, ok := layout.ParseAbandonment(o.Key); ok {
+			index.Abandonments = append(index.Abandonments, a)
 		} else if _, epoch, err := layout.ParseEpochFolder(o.Key); err == nil && strings.HasSuffix(o.Key, "/") {
-			epochs = append(epochs, epoch)
+			index.Epochs = append(index.Epochs, epoch)
 		}
 	}
 	if s.database == litestream03.Directory {
 		generations, err := litestream03.Generations(ctx, s.store)
 		if err != nil {
-			return nil, nil, err
+			return Index{}, err
 		}
-		epochs = slices.DeleteFunc(epochs, func(e walstream.Epoch) bool { return slices.Contains(generations, e) })
+		index.Epochs = slices.DeleteFunc(index.Epochs, func(e walstream.Epoch) bool { return slices.Contains(generations, e) })
 	}
-	return epochs, marks, nil
+	return index, nil
+}
+
+// Marks returns the epochs and the marks of [Source.Index].
+func (s *Source) Marks(ctx context.Context) (epochs []walstream.Epoch, marks layout.Marks, err error) {
+	index, err := s.Index(ctx)
+	return index.Epochs, index.Marks, err
 }
 
 // Incarnations returns a Source for each incarnation of the database's name that still has objects, oldest first.

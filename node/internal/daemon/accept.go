@@ -3,10 +3,14 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database/stray"
 	"github.com/lsnode/lsnode/node/api"
 )
+
+// recordAcceptTimeout limits the wait for the archive to record an acceptance. The archiver retries afterwards.
+const recordAcceptTimeout = 3 * time.Second
 
 // accept implements [httpapi.Config].Accept.
 func (n *Node) accept(name string) (api.Accepted, error) {
@@ -22,6 +26,8 @@ func (n *Node) accept(name string) (api.Accepted, error) {
 			return result, fmt.Errorf("%s: %w", name, api.ErrUnknownDatabase)
 		}
 	}
+	recording, cancel := context.WithTimeout(context.Background(), recordAcceptTimeout)
+	defer cancel()
 	for _, d := range n.databases.All() {
 		if name != "" && name != d.Name {
 			continue
@@ -34,7 +40,7 @@ func (n *Node) accept(name string) (api.Accepted, error) {
 			n.log.Info("an operator has accepted the database's content", "database", d.Name)
 			result.Databases = append(result.Databases, d.Name)
 			if term := n.roles.Session(); term != nil {
-				term.Archiver.ReviewAbandoned(d.Name)
+				term.Archiver.ReviewAbandoned(recording, d.Name)
 			}
 		}
 		malformed, err := d.Structure.Accept()

@@ -90,16 +90,8 @@ func TestAbandonedCommitsExpireOnlyAfterAccept(t *testing.T) {
 			return cfg
 		}
 		cfg := configure("n1")
-		home, image := filepath.Dir(cfg.DataDir), filepath.Join(t.TempDir(), "image")
-		dbtest.CreateTable(t, cfg.Databases[0].Path)
-		k.runOnce(cfg, 1)
-		dbtest.Run(t, "cp", "-a", home, image)
-		k.runOnce(cfg, 2)
-		epochs, err := restore.NewSource(k.store, "app").Epochs(t.Context())
-		testenv.Must(t, err)
-		abandoned := restore.Target{Epoch: slices.Max(epochs)}
-		testenv.Must(t, os.RemoveAll(home))
-		testenv.Must(t, os.Rename(image, home))
+		epoch, _ := k.abandonRow(cfg)
+		abandoned := restore.Target{Epoch: epoch}
 
 		outlastRetention := func(n *testNode, cfg Config) {
 			t.Helper()

@@ -344,3 +344,26 @@ func TestCheckReportsDamagedOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreCommandFailsIfItOmitsAnOldCommit(t *testing.T) {
+	archive := t.TempDir()
+	st, err := dir.New(archive, nil)
+	testenv.Must(t, err)
+	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
+	merged := layout.Segment{Level: layout.Level30s, Min: 4, Max: 60}
+	b := w.Encode(1, merged)
+	contents, err := layout.ParseContents(w.Meta(1, merged, b))
+	testenv.Must(t, err)
+	contents.First = archivetest.Time(4)
+	testenv.Must(t, st.Put(t.Context(), w.Key(1, merged.Level, merged.Min, merged.Max), store.Bytes(b), contents.Meta()))
+
+	path := filepath.Join(t.TempDir(), "out.db")
+	args := []string{"restore", "file://" + archive + "/app", "-o", path, "--timestamp", archivetest.Time(30).Format(time.RFC3339)}
+	got := call(t, nil, nil, args...)
+	if _, err := os.Stat(path); got.code != 1 || !strings.Contains(got.err, "pass --or-before to accept transaction 3") || err == nil {
+		t.Errorf("exit %d, %s%s; want a refusal and no file", got.code, got.out, got.err)
+	}
+	if got = call(t, nil, nil, append(args, "--or-before")...); got.code != 0 || !strings.Contains(got.err, "warning:") {
+		t.Errorf("with --or-before: exit %d, %s%s; want a warning", got.code, got.out, got.err)
+	}
+}
