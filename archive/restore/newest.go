@@ -49,7 +49,9 @@ type Search struct {
 func (s Search) Newest(ctx context.Context, places []Destination, name string,
 	target Target) (best *Point, rest []error, err error) {
 	if len(places) == 1 && s.OnWait == nil {
-		best, err = places[0].find(ctx, name, target)
+		if best, err = places[0].find(ctx, name, target); err == nil {
+			best.target = target
+		}
 		return best, nil, err
 	}
 	results := gather(ctx, s, places, func(ctx context.Context, p Destination) (*Point, bool, error) {

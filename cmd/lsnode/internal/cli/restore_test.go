@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/internal/core/units"
 	"github.com/lsnode/lsnode/node/api"
