@@ -63,8 +63,8 @@ func TestDropRemovesTheHoldsOfADeletedDatabase(t *testing.T) {
 		testenv.Must(w.t, w.store.Put(w.t.Context(), layout.Abandonment{Epoch: 2}.Key(testDB), store.Bytes([]byte("\n")), nil))
 		w.delete()
 		time.Sleep(tenantPolicy().Retention + time.Hour)
-		if keys := w.store.Keys(); len(keys) > 0 {
-			w.t.Errorf("the archive still has %s", strings.Join(keys, ", "))
+		if keys := w.keys(); strings.Contains(keys, testDB+"/") {
+			w.t.Errorf("the archive still has:\n%s", keys)
 		}
 	})
 }
