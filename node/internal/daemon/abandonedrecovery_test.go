@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,15 +18,28 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
+// commitRow is like [testArchive.archiveRow], but also waits for k's destination if another one is faster.
+func (k *testArchive) commitRow(n *testNode, cfg Config, row int) *testNode {
+	k.t.Helper()
+	n.waitServed("app")
+	dbtest.SQLite(k.t, cfg.Databases[0].Path, fmt.Sprintf("INSERT INTO t VALUES(%d)", row))
+	n.waitFor("an archived sync", func() bool { return n.node.Load().Archived(k.t.Context(), "app") == nil })
+	n.waitFor("the row in this destination", func() bool {
+		p, err := restore.Find(k.t.Context(), k.store, "app", restore.Target{})
+		return err == nil && p.Position.Checksum == n.node.Load().shared.TXLog.Last("app").Checksum
+	})
+	return n
+}
+
 // abandonRow archives rows 1 and 2, and then replaces the host's files with an image that lacks row 2. It returns the
 // abandoned epoch, and the directory with the replaced files.
 func (k *testArchive) abandonRow(cfg Config) (epoch walstream.Epoch, volume string) {
 	t := k.t
 	home, image, volume := filepath.Dir(cfg.DataDir), filepath.Join(t.TempDir(), "image"), filepath.Join(t.TempDir(), "volume")
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
-	k.runOnce(cfg, 1)
+	k.commitRow(start(t, cfg), cfg, 1).stop()
 	dbtest.Run(t, "cp", "-a", home, image)
-	k.runOnce(cfg, 2)
+	k.commitRow(start(t, cfg), cfg, 2).stop()
 	epochs, err := restore.NewSource(k.store, "app").Epochs(t.Context())
 	testenv.Must(t, err)
 	testenv.Must(t, os.Rename(home, volume))
@@ -54,8 +68,8 @@ func TestHoldOnAbandonedCommitsOutlastsDisasterRecovery(t *testing.T) {
 		runAndWant := func(cfg Config, held bool) *testNode {
 			t.Helper()
 			n := start(t, cfg)
-			for row := range 4 {
-				k.archiveRow(n, cfg, 10+row)
+			for row := range 3 {
+				k.commitRow(n, cfg, 10+row)
 				time.Sleep(cfg.ArchivePolicy.Retention)
 			}
 			n.wantToAccept(held)

@@ -114,7 +114,7 @@ func TestAbandonedCommitsExpireOnlyAfterAccept(t *testing.T) {
 		testenv.Must(t, first.node.Load().Switchover(t.Context(), "n2"))
 		outlastRetention(second, cfg)
 
-		_, err = second.node.Load().accept("")
+		_, err := second.node.Load().accept("")
 		testenv.Must(t, err)
 		second.waitFor("the expiry of the accepted epoch", func() bool {
 			time.Sleep(time.Second)
