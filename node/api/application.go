@@ -64,6 +64,7 @@ const (
 	DeployMigrating      DeployStep = "running the command of lsnode once"
 	DeployStartingWorker DeployStep = "starting the job worker"
 	DeployRetiring       DeployStep = "stopping the previous release"
+	DeployAfterRollback  DeployStep = "restarting the same release after a rollback"
 )
 
 // RestartApp is a request to restart the application.
