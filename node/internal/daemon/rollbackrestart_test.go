@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/internal/optional/app/rollout"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // cachingHost is a node whose application and job worker read table t once, at their start.
@@ -103,6 +105,15 @@ func TestRollbackRestartsEveryHostWithoutADeploy(t *testing.T) {
 		t.Error("the restart counts as a deploy")
 	}
 
+	// A replica that cannot show the rollback would give the new process the discarded rows again.
+	unknown := walstream.Position{Epoch: primary.node.Load().shared.TXLog.Last("app").Epoch + 1, TXID: 99, Checksum: walstream.ChecksumFlag}
+	done, err := primary.node.Load().deployer.Refresh(t.Context(), follower.node.Load().cluster.Self(),
+		rollout.Refresh{Database: "app", Bookmark: unknown.Bookmark()})
+	if err != nil || !strings.Contains(done.Omitted, "has not reached that replica") {
+		t.Errorf("for a commit that the replica lacks, Refresh() = %+v, %v", done, err)
+	}
+
+	primary.stopMayFail = true // it may report the status of its failing application
 	testenv.Must(t, os.WriteFile(filepath.Join(filepath.Dir(path), "broken"), nil, 0o600))
 	got := primary.undo("app", path, "INSERT INTO t VALUES(3)")
 	if got == nil || !strings.Contains(got.Error, "n1: the application exited") || !strings.HasSuffix(got.Error, "not restarted: n2") {

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,6 +30,8 @@ import (
 
 // fakeNode is a fake backend for a real API server.
 type fakeNode struct {
+	restarts atomic.Int32 // requested after a rollback
+
 	httpapi.Backend // nil; the tests call only the methods below
 
 	address     string
@@ -148,7 +151,8 @@ func startNodeTLS(t *testing.T, tlsConfig *tls.Config, token string, status api.
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- httpapi.New(httpapi.Config{Backend: n, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
+		restart := func(context.Context, api.RolledBack) *api.RollbackRestart { n.restarts.Add(1); return nil }
+		done <- httpapi.New(httpapi.Config{Backend: n, RestartAfterRollback: restart, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
 	}()
 	t.Cleanup(func() {
 		cancel()
