@@ -71,6 +71,9 @@ const (
 type RestartApp struct {
 	Node    string        // name or ID of the node on which to restart the application; empty means all nodes
 	Timeout time.Duration // time limit for each host
+	// AfterFailure means that the restart replaces a release that has failed after it started together with its node. The
+	// primary then counts failed writes again, as after a failed restart.
+	AfterFailure bool
 }
 
 // Values of RestartStep.Step.
@@ -107,6 +110,9 @@ func (c *Client) RestartApp(ctx context.Context, req RestartApp, report func(Res
 	query := url.Values{"node": {req.Node}}
 	if req.Timeout != 0 {
 		query.Set("timeout", req.Timeout.String())
+	}
+	if req.AfterFailure {
+		query.Set("after_failure", "true")
 	}
 	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/restart-app", query: query})
 	if err != nil {

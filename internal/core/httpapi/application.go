@@ -30,6 +30,7 @@ func (s *Server) restartApp(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	req, steps := api.RestartApp{Node: r.URL.Query().Get("node"), Timeout: timeout}, make(chan api.RestartStep)
+	req.AfterFailure = r.URL.Query().Get("after_failure") == "true"
 	go func() { // the loop below waits for this goroutine
 		defer close(steps)
 		steps <- s.cfg.Backend.RestartApp(ctx, req, func(step api.RestartStep) { steps <- step })

@@ -126,7 +126,9 @@ func (d *deployment) restartApplication(r release) (restarted bool, err error) {
 	if err := d.writeRelease(r); err != nil {
 		return false, err
 	}
-	return d.cli.RestartApp(d.planned.config.DataDir, api.RestartApp{Node: d.node, Timeout: deployTimeout})
+	startedWithNode := d.planned.deployTo == nil // the node then knows nothing of the deploy
+	req := api.RestartApp{Node: d.node, Timeout: deployTimeout, AfterFailure: startedWithNode && r == d.previous}
+	return d.cli.RestartApp(d.planned.config.DataDir, req)
 }
 
 // writeRelease writes a release's files, and the backups of the previous one.

@@ -74,6 +74,8 @@ type Restart struct {
 	Timeout time.Duration `json:"timeout"`
 	// OneHost means that the user has named this host.
 	OneHost bool `json:"oneHost,omitempty"`
+	// AfterFailure is the field of [api.RestartApp].
+	AfterFailure bool `json:"afterFailure,omitempty"`
 	// PrimaryCalls holds the primary's [Result].Calls, if this rollout has restarted the primary's application.
 	PrimaryCalls []once.Call `json:"primaryCalls,omitempty"`
 }
@@ -157,7 +159,7 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 		if err := r.mayContinue(ctx); err != nil {
 			return failure("%v%s", err, notRestarted(slices.Concat(targets[i:], down)))
 		}
-		if result := r.restart(ctx, h, req.Timeout); result.Error != "" {
+		if result := r.restart(ctx, h, req); result.Error != "" {
 			end := failure("%s: %s%s", h.Name, result.Error, notRestarted(slices.Concat(targets[i+1:], down)))
 			end.Node, end.Output, end.Kept = h.Name, result.Output, result.Kept
 			return end
@@ -264,12 +266,12 @@ func (r *rollout) mayContinue(ctx context.Context) error {
 //
 // It ignores cancellation of ctx. Returning early would let a second rolling restart begin while this host is
 // still restarting.
-func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Result {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+stopAllowance)
+func (r *rollout) restart(ctx context.Context, h Host, asked api.RestartApp) Result {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), asked.Timeout+stopAllowance)
 	defer cancel()
 	r.report(api.RestartStep{Step: api.RestartBegun, Node: h.Name})
 	stopReports := background.Run(func(ctx context.Context) { r.reportWaiting(ctx, h) })
-	req := Restart{Epoch: r.lock.Epoch, Timeout: timeout, OneHost: r.oneHost, PrimaryCalls: r.primaryCalls}
+	req := Restart{Epoch: r.lock.Epoch, Timeout: asked.Timeout, OneHost: r.oneHost, AfterFailure: asked.AfterFailure, PrimaryCalls: r.primaryCalls}
 	result, err := r.cluster.Restart(ctx, h.ID, req)
 	stopReports()
 	if h.ID == r.primary.ID {
