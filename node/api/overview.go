@@ -20,6 +20,9 @@ type NodeOverview struct {
 	Databases []Database `json:"databases"`
 	Lag       Lag        `json:"lag"`
 	Problems  []Finding  `json:"problems,omitzero"` // as in the node's own [Status]
+	// Proxies is as in the node's own [Status]. So is Notices, which has only those that every node shows.
+	Proxies []ProxyTraffic `json:"proxies,omitempty"`
+	Notices []Finding      `json:"notices,omitempty"`
 }
 
 // Lag is a time series of a node's replication lag over the last few minutes. Each sample is the maximum

@@ -67,6 +67,9 @@ type Status struct {
 	FailedWrites int `json:"failed_writes,omitempty"`
 	// JobWorker is the status of this node's job worker. It is omitted without --exec-primary.
 	JobWorker *Application `json:"job_worker,omitempty"`
+	// Proxies has the recent requests of this node's proxies. It includes the other nodes' only in the results of
+	// [Client.ClusterStatus] and [Client.Overview].
+	Proxies []ProxyTraffic `json:"proxies,omitempty"`
 	// Commands lists the commands that "lsnode on-primary" is running on this node's host, oldest first.
 	Commands []Command `json:"commands,omitempty"`
 	// Paused is set while automatic failover is paused.

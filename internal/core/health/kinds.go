@@ -30,5 +30,6 @@ const (
 	CodeRenamed       = "renamed"        // a file has a new name, and its old one is still registered
 	CodeRepeatedReads = "repeated-reads" // most reads fail on this follower, and are repeated on the primary
 	CodeReplaced      = "replaced"       // a disaster recovery has replaced this node's cluster
+	CodeRisenErrors   = "risen-errors"   // the application's share of 5xx responses has risen since a deploy
 	CodeSkipped       = "skipped"        // a database that a recovery has skipped has a file, and no backup
 )

@@ -37,7 +37,9 @@ func changeOf(from, to config.Config) execChange {
 
 // wordsOf returns the set of words in a command, path or URL, without IPv4 addresses and the given host's name.
 func wordsOf(value, host string) []string {
-	separates := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-", r) }
+	separates := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-", r)
+	}
 	return set(slices.DeleteFunc(strings.FieldsFunc(value, separates), func(word string) bool {
 		_, err := netip.ParseAddr(word)
 		return err == nil || word == host || strings.HasPrefix(word, host+".")

@@ -58,6 +58,7 @@ func (h *hold) admit() bool {
 		h.counted = true
 		held := h.p.held.Add(1) - h.p.heldForQuorum.Load()
 		h.overLimit = held > int64(h.p.cfg.MaxHeld) && !h.forQuorum
+		h.observe()
 	}
 	return !h.overLimit
 }

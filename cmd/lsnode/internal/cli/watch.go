@@ -93,7 +93,7 @@ func (c *statusCmd) newView(a *app) view {
 }
 
 // appendView displays "status --watch" by printing the status again whenever it changes. A change in only the
-// replication lag time or the age of the archive's backlog does not count.
+// replication lag time, the age of the archive's backlog or the proxies' recent requests does not count.
 type appendView struct {
 	w, err io.Writer
 	json   bool
@@ -141,9 +141,10 @@ func (v *appendView) showUnreachable(cause error) error {
 
 func (v *appendView) finish() error { return nil }
 
-// withoutClocks returns a copy of st with the replication lag time and the age of the archive's backlog zeroed.
-// These durations change merely because time passes.
+// withoutClocks returns a copy of st with the replication lag time and the age of the archive's backlog zeroed, and
+// without the proxies' recent requests. These values change merely because time passes.
 func withoutClocks(st api.Status) api.Status {
+	st.Proxies = nil
 	st.Databases = slices.Clone(st.Databases)
 	for i := range st.Databases {
 		st.Databases[i].LagMS = 0

@@ -41,6 +41,9 @@ func failingHost(t *testing.T, restarts *int, pairs ...string) *testHost {
 		if req.Node == "" {
 			t.Error("setup restarts the application on all hosts")
 		}
+		if *restarts == 0 && !req.AfterFailure {
+			t.Error("the node does not learn that the release has failed")
+		}
 		*restarts++
 		return true, nil
 	}

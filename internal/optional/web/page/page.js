@@ -70,6 +70,7 @@ function show() {
   document.title = `${st.primary ? st.primary + " is primary" : "no primary"} – lsnode`;
   showNodes(st);
   showLag(st);
+  showTraffic(st);
   showDatabases(st);
   showFailovers();
   showTargets(st);
@@ -317,6 +318,23 @@ function showLag(st) {
   }
   $("lag-head").replaceChildren(...head);
   $("lag-body").replaceChildren(...body);
+}
+
+// trafficColumns maps each of a proxy's counts to its label.
+const trafficColumns = { succeeded: "Succeeded", server_errors: "5xx", held: "Held", failed: "Failed" };
+
+// showTraffic lists each proxy's recent requests. If there are many read replicas, one row has the sum of the other ones.
+function showTraffic(st) {
+  const all = st.proxies || [], { replicas, many } = groupNodes(st);
+  const summed = all.filter((p) => many && p.node !== st.node && replicas.some((n) => n.name === p.node));
+  const row = (node, listen, proxies) => make("tr", [
+    make("th", node, { scope: "row" }), wrappingCell("Proxy", listen),
+    ...Object.entries(trafficColumns).map(([field, label]) => cell(label, proxies.reduce((sum, p) => sum + p[field], 0).toLocaleString(), { class: "num" })),
+  ]);
+  const rows = all.filter((p) => !summed.includes(p)).map((p) => row(p.node, p.listen, [p]));
+  if (summed.length) rows.push(row("Other read replicas", "–", summed));
+  $("traffic").replaceChildren(...rows);
+  $("traffic-card").hidden = !all.length;
 }
 
 // maxListedDatabases is the number of databases that the page shows until the user requests all.
