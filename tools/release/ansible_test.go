@@ -25,9 +25,16 @@ const (
 func TestServersAnsible(t *testing.T) {
 	files := prepareLabs(t, append([]string{"ansible-core", "openssh-server", "python3-apt"}, frameworks["Django"].app.packages...)...)
 	t.Parallel()
+	t.Run("visitors", func(t *testing.T) {
+		t.Parallel()
+		s := newDjangoSite(t, files, false) // no other host could serve the reads
+		s.create()
+		s.deployUnnoticed()
+		s.expectCompleteRestore()
+	})
 	t.Run("django", func(t *testing.T) {
 		t.Parallel()
-		s := newDjangoSite(t, files)
+		s := newDjangoSite(t, files, true)
 		s.create()
 		s.deployBrokenReleases()
 		s.repairFailedWrites()
@@ -77,7 +84,7 @@ func (s *ansibleSite) changeSettings() {
 	s.underLoad("changed replica paths", s.hosts, func() { s.run(s.release, "-e proxy_hold=50s") })
 	s.expectOriginalData()
 	if !s.localReads {
-		s.primaryFirst()[1].do("grep -xF 'proxy-replica-paths: []' /etc/lsnode/lsnode.yml && ! " + curl + "localhost:3000")
+		s.primaryFirst()[1].do("grep -xF 'proxy-replica-paths: []' /etc/lsnode/lsnode.yml && ! " + getDirectly)
 	}
 }
 
@@ -195,9 +202,11 @@ func (s *ansibleSite) replaceHosts() {
 	s.deployWorkingRelease(onlyDeploy)
 }
 
-// upgradeLastHost deploys beside a host with the previous package, and then upgrades that host.
+// upgradeLastHost deploys beside a host with the previous package, and then upgrades that host. That package knows only one port, so
+// the site gets its second one last.
 func (s *ansibleSite) upgradeLastHost() {
 	old := s.hosts[0]
+	s.onePort = true
 	s.choosePackage(old, previousPackage)
 	s.create()
 	primaries := []*host{old}
@@ -216,4 +225,7 @@ func (s *ansibleSite) upgradeLastHost() {
 	if after := old.do(version); after == before || after != s.hosts[1].do(version) {
 		s.t.Errorf("%s does not run the current package", old.name)
 	}
+	s.onePort = false
+	s.underLoad("second port", s.hosts, func() { s.run(s.build(workingRelease)) })
+	s.deployWorkingRelease(onlyDeploy)
 }

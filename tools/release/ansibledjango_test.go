@@ -23,13 +23,13 @@ const (
 		sed -i 's/operations = ./&migrations.RunSQL("DELETE FROM missing"),/' notes/migrations/*_invalid.py`
 )
 
-// djangoSite is an ansibleSite with the settings and commands of docs/django.md, whose followers serve reads.
+// djangoSite is an ansibleSite with the settings and commands of docs/django.md.
 type djangoSite struct{ *ansibleSite }
 
 // newDjangoSite generates the project on the controller, and adapts the playbook as a reader of both pages would.
-func newDjangoSite(t *testing.T, files labFiles) djangoSite {
+func newDjangoSite(t *testing.T, files labFiles, localReads bool) djangoSite {
 	const page = "docs/django.md"
-	s := djangoSite{newAnsibleSite(t, files, true)}
+	s := djangoSite{newAnsibleSite(t, files, localReads)}
 	s.debianApp.name, s.notes = frameworks["Django"].app.name, frameworks["Django"].app.notes
 	s.template = "/opt/app/v1"
 	s.homePage = func() string { return "^/opt/app/" + s.release + " " }
@@ -62,19 +62,22 @@ func (s djangoSite) logIn(h *host) *visitor {
 	return v
 }
 
+// brokenReleases lists defects, each with the cause that its failed deploy must print.
+var brokenReleases = []struct{ defect, cause string }{
+	{importError, "No module named 'misspelled'"},
+	{failingHomePage, "status 500"},
+	{invalidSQL, "no such table: missing"},
+}
+
 // deployBrokenReleases checks that each failure stays on the primary, ends within a minute, and prints its cause.
 func (s djangoSite) deployBrokenReleases() {
-	for _, c := range []struct{ defect, cause string }{
-		{importError, "No module named 'misspelled'"},
-		{failingHomePage, "status 500"},
-		{invalidSQL, "no such table: missing"},
-	} {
+	for _, c := range brokenReleases {
 		release, hosts := s.build(c.defect), s.primaryFirst()
 		s.whileReading(hosts[1:], func() {
 			s.expectUntouched(hosts[1:], func() { s.runAndFail(release, c.cause+".*"+deployFailed, onlyDeploy) })
 		})
 		took := hosts[0].lastFailedDeploy()
-		s.t.Logf("%s: the previous release was back after %v", c.cause, took)
+		s.t.Logf("%s: the deploy failed after %v", c.cause, took)
 		if took > time.Minute {
 			s.t.Errorf("%s: the deploy took %v, want at most a minute", c.cause, took)
 		}
@@ -83,9 +86,10 @@ func (s djangoSite) deployBrokenReleases() {
 	}
 }
 
-// lastFailedDeploy returns the time from the start of the host's last failed deploy until the previous release was healthy again.
+// lastFailedDeploy returns the duration of the host's last deploy, which must have failed. No second one restores the previous
+// release, because that has kept serving.
 func (h *host) lastFailedDeploy() time.Duration {
-	events := h.do(`timeout 5 lsnode events --json --since 0 --types deploy | tail -n 4`) // the stream never ends
+	events := h.do(`timeout 5 lsnode events --json --since 0 --types deploy | tail -n 2`) // the stream never ends
 	var changes []string
 	var times []time.Time
 	for _, match := range regexp.MustCompile(`"time": *"(.*?)".*"change": *"(.*?)"`).FindAllStringSubmatch(events, -1) {
@@ -94,10 +98,10 @@ func (h *host) lastFailedDeploy() time.Duration {
 		times = append(times, at)
 		changes = append(changes, match[2])
 	}
-	if want := []string{"begun", "failed", "begun", "done"}; !slices.Equal(changes, want) {
+	if want := []string{"begun", "failed"}; !slices.Equal(changes, want) {
 		h.lab.t.Fatalf("the last deploy events are %q, want %q", changes, want)
 	}
-	return times[3].Sub(times[0])
+	return times[1].Sub(times[0])
 }
 
 // whileReading reads the listed paths through each follower while deploy runs. That follower must serve every read.

@@ -18,11 +18,14 @@ const (
 // failsOn returns the defect of a release that crashes on one host only.
 func failsOn(h *host) string {
 	return `mv bin/server bin/working; cp bin/worker bin/server
-		sed -i '2c test $(uname -n) != ` + h.name + ` && exec bin/working; echo this host lacks a library; exit 1' bin/server`
+		sed -i '2c test $(uname -n) != ` + h.name + ` && exec bin/working "$@"; echo this host lacks a library; exit 1' bin/server`
 }
 
 // onlyDeploy halves the duration of a run.
 const onlyDeploy = "--skip-tags node"
+
+// getDirectly prints the home page of a host's own application, on whichever port that listens.
+const getDirectly = "{ " + curl + "--connect-to ::localhost:3000 " + siteURL + " || " + curl + "--connect-to ::localhost:3001 " + siteURL + "; }"
 
 // ansibleSite is a deployment that only the manual's playbook changes. A fourth host runs Ansible, and reaches the
 // others over SSH. By default, the application is the one in testdata/server/applications/ansible.
@@ -35,7 +38,8 @@ type ansibleSite struct {
 	homePage  func() string
 	release   string // the last one that a run has deployed successfully
 	secretKey string
-	releases  int // how many have been built
+	releases  int  // how many have been built
+	onePort   bool // the runs override the playbook's ports
 }
 
 // newAnsibleSite boots the controller and three hosts without lsnode. The hosts get the current package, unless the
@@ -111,6 +115,9 @@ func (s *ansibleSite) playbookCommand(release string, flags ...string) string {
 	if s.localReads {
 		flags = append(flags, `-e '{"replica_paths": ["/", "/articles/*"]}'`)
 	}
+	if s.onePort {
+		flags = append(flags, "-e ports=3000")
+	}
 	return fmt.Sprintf(`env LC_ALL=C.UTF-8 ansible-playbook ansible.yml -e "archive=%s proxy_hold=55s release=%s" %s`,
 		archiveURL("site"), release, strings.Join(flags, " "))
 }
@@ -165,7 +172,7 @@ func (s *ansibleSite) expectRelease() {
 		_, err := s.newVisitor(h.address+":80").find("/", s.homePage())
 		must(s.t, err)
 		if s.localReads {
-			h.do(curl + "--connect-to ::localhost:3000 " + siteURL + " | grep '" + s.homePage() + "'")
+			h.do(getDirectly + " | grep '" + s.homePage() + "'")
 		}
 	}
 }

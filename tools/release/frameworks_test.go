@@ -38,6 +38,7 @@ var frameworks = map[string]framework{
 		page: "docs/rails.md",
 		substitutes: []string{
 			"bin/rails console", "bin/rails runner run_task",
+			"bundle exec puma", "puma", // Debian's gems need no Gemfile
 			"--proxy :80", "--proxy-hold 55s --proxy :80", // a deploy boots Rails twice, which is slow on a busy machine
 		},
 		edit: func(_ *frameworkSite, h *host) {

@@ -72,9 +72,14 @@ func (u *activeUser) work(ctx context.Context, d *deployment) {
 // underLoad logs in a user through each host, and calls disturb while they work. Requests may fail only through the
 // hosts in mayFail. Afterwards, the cluster must become healthy, and each user must succeed in the same session.
 func (d *deployment) underLoad(event string, mayFail []*host, disturb func()) {
+	d.underLoadThrough(d.hosts, event, mayFail, disturb)
+}
+
+// underLoadThrough is like underLoad, with users only on the given hosts.
+func (d *deployment) underLoadThrough(entrances []*host, event string, mayFail []*host, disturb func()) {
 	d.t.Log(time.Now().Format(time.StampMilli), event)
 	var users []*activeUser
-	for _, h := range d.hosts {
+	for _, h := range entrances {
 		u := &activeUser{host: h, visitor: d.newVisitor(h.address + ":80")}
 		must(d.t, d.client.logIn(u.visitor))
 		users = append(users, u)

@@ -25,4 +25,4 @@ async function respond (request, response) {
 
 createServer((request, response) => {
   respond(request, response).then(body => response.end(body), error => response.writeHead(500).end(error.message))
-}).listen(3000, process.env.HOST ?? '127.0.0.1')
+}).listen(process.env.PORT ?? 3000, process.env.HOST ?? '127.0.0.1')
