@@ -43,6 +43,7 @@
 //	kill        failover time after SIGKILL of the primary's lsnode, with its guard alive
 //	switchover  gap between successful writes during a switchover
 //	application waits and failed requests through the proxy in a switchover, a reboot and a host's loss (-app-start)
+//	deploy      waits and failed requests in a deploy, with one port and with two (-app-start)
 //	two         failover, syncs and S3 requests with two hosts and the archive as third voter
 //	seed        time to seed a new node, against copying the file over one TLS connection
 //	snapshot    time to archive a snapshot of a database that is not in the page cache

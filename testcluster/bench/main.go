@@ -60,7 +60,7 @@ type settings struct {
 	Tenants    int           `json:"tenants"`   // this and the next two are the sizes of the "tenants" benchmark
 	Signups    int           `json:"signups"`
 	Failures   int           `json:"failures"`
-	AppStart   time.Duration `json:"app_start"` // start time of the application in the "application" benchmark
+	AppStart   time.Duration `json:"app_start"` // start time of the application in "application" and "deploy"
 	Starts     int           `json:"starts"`    // number of starts in the "cold-start" benchmark
 	Quick      bool          `json:"quick"`
 	Long       bool          `json:"long"`
@@ -92,7 +92,7 @@ func parseSettings(args []string) (settings, error) {
 	f.Float64Var(&s.Quota, "quota", 0.06, "cores per node in the part tenant-quota")
 	f.IntVar(&s.Signups, "signups", 1000, "tenants that it creates while others write")
 	f.IntVar(&s.Failures, "failures", 50, "host failures, each right after a signup")
-	f.DurationVar(&s.AppStart, "app-start", 15*time.Second, "start time of the application in the part application")
+	f.DurationVar(&s.AppStart, "app-start", 15*time.Second, "start time of the application in the parts application and deploy")
 	f.IntVar(&s.Starts, "starts", 200, "starts in the part cold-start")
 	f.BoolVar(&s.Quick, "quick", false, "see that all works: few short rounds, small sizes")
 	f.BoolVar(&s.Long, "long", false, "also what takes long: 5,000 databases, 4 GB")

@@ -59,6 +59,7 @@ var parts = []part{
 	{"switchover", "between the last commit on the old primary and the first on the new one", (*bench).switchover},
 	{"application", "the longest waits and the failed requests of an application's users when the primary changes",
 		(*bench).application},
+	{"deploy", "the longest waits and the failed requests in a deploy, with one port and with two", (*bench).deploys},
 	{"two", "failover, syncs and requests of two hosts and an archive that votes, by how long its store takes to answer",
 		(*bench).two},
 	{"seed", "from the start of a new node to a copy that streams, beside copying the file over TLS", (*bench).seed},
