@@ -58,6 +58,26 @@ type failedChange struct {
 	Hosts map[string]execDigests `json:"hosts"`
 }
 
+// withOutcome returns the failed changes after a deploy on the primary, given that node's ID and the settings that it has tried.
+// The change is empty if it is unknown.
+func withOutcome(failures []failedChange, change execChange, primary string, tried execDigests, failed bool) []failedChange {
+	failures = slices.Clone(failures)
+	isSame := func(f failedChange) bool { return maps.Equal(f.Change, change) }
+	if !failed {
+		return slices.DeleteFunc(failures, func(f failedChange) bool { return isSame(f) || f.affects(primary, tried) })
+	}
+	if len(change) == 0 {
+		return failures
+	}
+	record := failedChange{change, map[string]execDigests{}}
+	if i := slices.IndexFunc(failures, isSame); i >= 0 { // the hosts of an earlier attempt are still affected
+		maps.Copy(record.Hosts, failures[i].Hosts)
+	}
+	record.Hosts[primary] = tried
+	failures = slices.Insert(slices.DeleteFunc(failures, isSame), 0, record)
+	return failures[:min(len(failures), maxFailedReleases)]
+}
+
 // withMembers returns f with the members whose latest deploy has made the same change.
 func (f failedChange) withMembers(members []Member) failedChange {
 	hosts := map[string]execDigests{}
