@@ -233,11 +233,11 @@ func (w *webCluster) summarize(what string, all []*visitor) (failed []string) {
 }
 
 // TestProxy checks read-your-writes and monotonic reads through the proxies of all nodes. During a switchover,
-// requests may be delayed but must not fail. When the primary is killed, writes may fail, but reads through the
+// requests may be delayed but must not fail. When the primary is killed, writes may fail, but listed reads through the
 // surviving nodes must succeed.
 func TestProxy(t *testing.T) {
 	t.Parallel()
-	w := startWebCluster(t, 4*time.Minute, "--proxy-sync")
+	w := startWebCluster(t, 4*time.Minute, "--proxy-sync", "--proxy-replica-paths", "*")
 	end := w.startVisitors(5, false)
 	for range pick(1, 10) {
 		w.pause(time.Second)

@@ -115,13 +115,13 @@ func documented(server, failed string) bool {
 }
 
 // TestWebServers runs nginx and Caddy, configured as documented, in front of lsnode's HTTP proxies. Simulated
-// browsers must read their own writes. When the primary and its application crash, only writes may fail, and
+// browsers must read their own writes. When the primary and its application crash, only writes and unlisted reads may fail, and
 // only with the documented status codes.
 func TestWebServers(t *testing.T) {
 	t.Parallel()
 	testenv.Extended(t, "compiles or starts other programs")
 	nginx, caddy := installed(t, "nginx"), installed(t, "caddy")
-	w := startWebCluster(t, 2*time.Minute, "--proxy-sync")
+	w := startWebCluster(t, 2*time.Minute, "--proxy-sync", "--proxy-replica-paths", "*")
 	old := w.primary()
 	stays := w.Nodes[slices.IndexFunc(w.Nodes, func(n *testcluster.Node) bool { return n != old })]
 	address := w.address()
