@@ -77,6 +77,8 @@ type Task struct {
 	// SupersededBy is the ID of a later release, if the attempt is a return to an earlier one. Such an attempt is
 	// recorded as done even if its command fails. The field is cleared only if the command succeeds.
 	SupersededBy string `json:"supersededBy,omitempty"`
+	// Unchanged means that the attempt has ended with its databases as they were at its start, so that there is nothing to undo.
+	Unchanged bool `json:"unchanged,omitempty"`
 }
 
 // BeginTask is the Raft command that starts an attempt at a run-once task, such as a schema migration.
@@ -101,6 +103,8 @@ type EndTask struct {
 	After   map[string]string `json:"after,omitempty"`
 	// To maps the databases to their last TXIDs after a success. Unlike After, it has no limit.
 	To map[string]walstream.TXID `json:"to,omitempty"`
+	// Unchanged sets [Task].Unchanged. It needs [feature.TrueResponses].
+	Unchanged bool `json:"unchanged,omitempty"`
 }
 
 // Task returns the newest attempt at a task, and whether there was one.
@@ -210,7 +214,7 @@ func (s *State) endTask(c EndTask) error {
 	default:
 		return fmt.Errorf("finish task %s: %w outcome %.64q", t.ID, ErrInvalid, c.End)
 	}
-	t.End, t.Ended = c.End, c.At
+	t.End, t.Ended, t.Unchanged = c.End, c.At, c.Unchanged
 	s.Tasks = slices.Clone(s.Tasks)
 	s.Tasks[i] = t
 	return nil

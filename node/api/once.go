@@ -35,6 +35,8 @@ type Once struct {
 	// Portable is the checksum without the host's interpreter, if ID covers one. A task with the same value counts
 	// as this task; see [OnceStep.ID].
 	Portable string
+	// OfferRollback requests the step OnceRan.
+	OfferRollback bool
 }
 
 // Values of OnceStep.Step: the node's instructions to a client that has asked to run a command.
@@ -48,6 +50,9 @@ const (
 	// OnceFailed means that a run-once command, such as a migration, failed or was interrupted on some host, or
 	// cannot be run. [OnceStep.Text] gives the reason.
 	OnceFailed = "failed"
+	// OnceRan follows [Client.EndOnce] if [Once].OfferRollback is set and there is an archive. It has Points or Since only if
+	// the databases have changed during the command.
+	OnceRan = "ran"
 )
 
 // OnceStep is one instruction from the node to an "lsnode once" client, such as to wait or to run its
@@ -100,7 +105,7 @@ type OnceEnded struct {
 // the cluster. The callback receives the node's instructions, such as to wait or to run the command.
 //
 // The call ends in one of these ways:
-//   - The node sends OnceDone, OnceFailed or OnceStop. The result is nil.
+//   - The node sends OnceDone, OnceFailed, OnceStop or OnceRan. The result is nil.
 //   - The node closes the stream. The result is io.EOF, which is normal after [Client.EndOnce] but does not
 //     prove success.
 //   - The callback or the connection fails, or the node is silent for 30 seconds. The result is an error.
@@ -114,6 +119,9 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 	if req.UnderExec {
 		query.Set("group", strconv.Itoa(req.Group))
 		query.Set("exec", "true")
+	}
+	if req.OfferRollback {
+		query.Set("offer_rollback", "true")
 	}
 	if req.Promote {
 		query.Set("promote", "true")

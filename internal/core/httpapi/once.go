@@ -26,6 +26,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	if files, err := strconv.Atoi(query.Get("files")); err == nil {
 		req.Checksum, req.Files = true, files
 	}
+	req.OfferRollback = query.Get("offer_rollback") == "true"
 	req.Group, _ = strconv.Atoi(query.Get("group")) // zero means unknown
 	if req.ID == "" || req.Digest == "" {
 		writeError(w, http.StatusBadRequest, "once: specify the release with ?id= and its command with ?command= and ?digest=")
