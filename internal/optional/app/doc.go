@@ -24,7 +24,8 @@
 // waits for the commands of "lsnode on-primary" (package onprimary), which the supervisor does not start.
 //
 // [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, rereads the
-// configuration, restarts the application, and waits until it is healthy.
+// configuration, restarts the application, and waits until it is healthy. With two ports, it instead starts the new release
+// beside the previous one, and switches the first proxy over once that release is healthy ([Supervisor.deployBeside]).
 //
 // # The default health check
 //
