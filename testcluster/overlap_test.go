@@ -91,6 +91,9 @@ func TestOverlapHoldsWritesForAMigration(t *testing.T) {
 	if !strings.Contains(text, "\napplication: restarting") || !strings.Contains(text, "\ndeploy: "+string(d.Step)) {
 		t.Errorf("the status lacks the deploy: %v\n%s", err, text)
 	}
+	if up := w.metric(n, "lsnode_application_up"); !strings.HasSuffix(up, " 1") {
+		t.Errorf("while the previous release serves: %s", up)
+	}
 	w.wantFailure(<-w.deploy(n, "--node", n.Name), fmt.Sprintf(`"kill %d"`, d.PID))
 	migrate()
 	if got := <-write; got != "200 v1" {
@@ -175,6 +178,25 @@ func TestOverlapKeepsThePreviousRelease(t *testing.T) {
 	w.configure(n, "sleep infinity", fmt.Sprint(w.ports[n]))
 	w.wantFailure(<-w.deploy(n, "--timeout", "3s"), "timed out")
 	w.waitUntil("the application to stop", func() bool { return len(w.processes(n)) == 0 })
+}
+
+func TestOverlapLetsThePreviousReleaseFinishItsScript(t *testing.T) {
+	w := startOverlapCluster(t, 1)
+	n := w.Nodes[0]
+	load, finish := w.block("v2"), w.block("script")
+	w.install("v2")
+	deployed := w.deploy(n)
+	w.notes.await("loading v2 " + n.Name)
+	w.want(n, "PUT", "200 v1")
+	w.notes.await("script begins")
+	w.want(n, "POST", "200 v1") // the script is no migration of the new release
+	load()
+	w.waitUntil("the switch", func() bool { return w.request(n, "GET") == "200 v2" })
+	w.waitUntil("the last step", func() bool { return w.status(n).Application.Deploy.Step == api.DeployRetiring })
+	finish()
+	testenv.Must(t, <-deployed)
+	w.notes.await("script ends")
+	w.wantProcesses(n, 1)
 }
 
 // Without --exec-supervise, any other exit of the application would stop the node.

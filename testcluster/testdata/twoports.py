@@ -1,9 +1,10 @@
 """A site for the tests of overlapping deploys. Each response names its release.
 
     POST /    runs $INSERT
+    PUT /     starts a script under "lsnode once" in the background
     GET /ws   upgrades the connection, and answers each line with the release's name
 """
-import http.server, os, sqlite3, sys
+import http.server, os, sqlite3, subprocess, sys
 
 RELEASE = os.environ["RELEASE"].encode()
 
@@ -16,6 +17,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             for _ in self.rfile:
                 self.wfile.write(RELEASE + b"\n")
             return
+        if self.command == "PUT":
+            script = "echo script begins >>$NOTES; sh gate script; echo script ends >>$NOTES"
+            subprocess.Popen([os.environ["LSNODE"], "once", "--data-dir", os.environ["DATA"], "--id", "script", "--", "sh", "-c", script])
         if self.command == "POST":
             try:
                 db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=5)
@@ -29,7 +33,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.command != "HEAD":
             self.wfile.write(RELEASE)
 
-    do_GET = do_HEAD = do_POST = respond
+    do_GET = do_HEAD = do_POST = do_PUT = respond
 
     def log_message(self, *_):
         pass

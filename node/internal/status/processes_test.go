@@ -35,3 +35,15 @@ func TestRemedyForAFailedProcess(t *testing.T) {
 		}
 	}
 }
+
+func TestDeployIsAProblemOnlyIfAStepTakesLong(t *testing.T) {
+	now := time.Now()
+	for stepTook, problems := range map[time.Duration]int{time.Second: 0, 2 * maxStarting: 1} {
+		st := *healthyStatuses()["n1"]
+		st.Application = &api.Application{State: api.ApplicationRestarting, Since: now.Add(-time.Hour),
+			Deploy: &api.Deploy{Step: api.DeployStarting, Since: now.Add(-stepTook), Serving: true}}
+		if got := Problems(st, health.Situation{}, now); len(got) != problems {
+			t.Errorf("after %v: %+v", stepTook, got)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/proxy"
 )
 
 // checkPorts returns an error if another process is using a port that the node needs. If lsnode is already
@@ -40,6 +41,28 @@ func (v view) checkPorts(cfg node.Config) error {
 		if err != nil {
 			return err
 		}
+	}
+	var running []string
+	if systemd.Active() {
+		running = v.installed.settings.get("proxy")
+	}
+	return checkSecondPort(cfg.Proxies, running)
+}
+
+// checkSecondPort returns an error if another process has the application's second port, which would fail every deploy. running
+// holds the running node's values of --proxy, whose application may have that port itself.
+func checkSecondPort(routes []proxy.Route, running []string) error {
+	if len(routes) == 0 || routes[0].Alternate == "" {
+		return nil
+	}
+	second := routes[0].Alternate
+	for _, text := range running {
+		if own, err := proxy.ParseRoute(text); err == nil && (own.Target == second || own.Alternate == second) {
+			return nil
+		}
+	}
+	if errors.Is(listeners(nil).checkAvailable(second), syscall.EADDRINUSE) {
+		return fmt.Errorf("%s is in use by another process (see \"ss -ltnp\"); choose two other ports for the application", second)
 	}
 	return nil
 }

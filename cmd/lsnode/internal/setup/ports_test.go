@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -44,5 +45,20 @@ func TestOwnProxyDoesNotOccupyItsNewAddress(t *testing.T) {
 				t.Errorf("checkAvailable() = %v, want in use = %t", err, c.inUse)
 			}
 		})
+	}
+}
+
+func TestSecondPortMustBeFreeOrTheApplicationsOwn(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	defer l.Close()
+	port := l.Addr().(*net.TCPAddr).Port
+	two := fmt.Sprintf(":80=127.0.0.1:%d-%d", port-1, port)
+	route, err := proxy.ParseRoute(two)
+	testenv.Must(t, err)
+	for running, refused := range map[string]bool{"": true, ":80=" + route.Target: true, ":80=" + route.Alternate: false, two: false} {
+		if err := checkSecondPort([]proxy.Route{route}, []string{running}); (err != nil) != refused {
+			t.Errorf("with the running proxy %q: %v", running, err)
+		}
 	}
 }
