@@ -45,6 +45,16 @@ func (r *replay) reader() io.ReadCloser { return &replayReader{body: r} }
 // replayable reports whether the body can still be read from the start.
 func (r *replay) replayable() bool { return !r.overflowed.Load() }
 
+// discard reads the rest of the body until it ends or fails. Readers then fail.
+func (r *replay) discard() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err == nil {
+		_, _ = io.Copy(io.Discard, r.src)
+		r.err = errBodyGone
+	}
+}
+
 // growLocked makes room in buf for the bytes that have been read, and reports whether the limits allow that. It
 // allocates a body of known length once, because discarded buffers would occupy several times the budget.
 func (r *replay) growLocked() bool {

@@ -49,8 +49,9 @@
 // always goes to the primary. WebSockets, event streams and subscriptions to JSON lines on such paths are closed
 // when the epoch ends.
 //
-// The package accesses the cluster only through [Cluster]. It speaks unencrypted HTTP/1.1. TLS for clients must
-// be terminated in front of it, and the node-to-node port provides TLS between nodes.
+// The package accesses the cluster only through [Cluster]. It speaks HTTP/1.1 to applications and to other nodes, for which the
+// node-to-node port provides TLS. While [Certificates] has a certificate, it also serves clients on port 443, with HTTP/2, and
+// its plain port redirects the certificate's names there. All invariants hold for both protocols.
 //
 // # Forms of bookmarks
 //

@@ -44,7 +44,7 @@ func TestManyHeldRequestsWaitForNotification(t *testing.T) {
 		for range requests {
 			clients.Go(func() {
 				response, began := httptest.NewRecorder(), time.Now()
-				p.ServeHTTP(response, httptest.NewRequest("POST", "/", nil))
+				p.ServeHTTP(response, incoming("POST", "/", nil))
 				if held := time.Since(began); response.Code != http.StatusServiceUnavailable || held != hold {
 					t.Errorf("status %d after %v", response.Code, held)
 				}
@@ -92,7 +92,7 @@ func TestRestartExtendsTheHold(t *testing.T) {
 			defer p.CloseIdle()
 			defer time.AfterFunc(c.failsAfter, func() { primary.enter(lifecycle.Retrying) }).Stop()
 			response, began := httptest.NewRecorder(), time.Now()
-			p.ServeHTTP(response, httptest.NewRequest("POST", "/", strings.NewReader("body")))
+			p.ServeHTTP(response, incoming("POST", "/", strings.NewReader("body")))
 			if held := time.Since(began); response.Code != http.StatusServiceUnavailable || (held-c.want).Abs() > maxRetryInterval {
 				t.Errorf("%s: status %d after %v, want 503 after %v", name, response.Code, held, c.want)
 			}
@@ -160,7 +160,7 @@ func TestHoldOutlastsTheBacklogAfterARestart(t *testing.T) {
 				return dialApplication(0, 0), nil
 			}
 			response := httptest.NewRecorder()
-			primary.proxy.ServeHTTP(response, httptest.NewRequest("GET", "/", nil))
+			primary.proxy.ServeHTTP(response, incoming("GET", "/", nil))
 			if held := time.Since(began); response.Code != c.wantStatus || (held-c.want).Abs() > maxRetryInterval {
 				t.Errorf("%s: status %d after %v, want %d after %v", name, response.Code, held, c.wantStatus, c.want)
 			}

@@ -83,7 +83,7 @@ func TestHookLeavesTimeToSendTheWrite(t *testing.T) {
 func TestForwardedWriteWithoutTheHeaderIgnoresTheHook(t *testing.T) {
 	primary := newFakeCluster(t, Rules{}, counter).node("n1")
 	primary.startHook()
-	r, response := httptest.NewRequest("POST", "/", nil), httptest.NewRecorder()
+	r, response := incoming("POST", "/", nil), httptest.NewRecorder()
 	r.Header.Set(headerNumber, "0")
 	if primary.peers.ServeHTTP(response, r); response.Code != http.StatusOK {
 		t.Errorf("got status %d, %v", response.Code, response.Header())

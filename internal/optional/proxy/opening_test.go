@@ -53,7 +53,7 @@ func TestOpeningExtendsTheHold(t *testing.T) {
 				}
 				defer p.CloseIdle()
 				response, began := httptest.NewRecorder(), time.Now()
-				p.ServeHTTP(response, httptest.NewRequest("POST", "/", strings.NewReader("body")))
+				p.ServeHTTP(response, incoming("POST", "/", strings.NewReader("body")))
 				if held := time.Since(began); (held - c.want).Abs() > maxRetryInterval {
 					t.Errorf("%s at %s: status %d after %v, want a response after %v", name, receiver, response.Code, held, c.want)
 				}

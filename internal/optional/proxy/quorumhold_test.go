@@ -65,7 +65,7 @@ func TestWriteIsHeldWhileAQuorumIsBehind(t *testing.T) {
 				var clients sync.WaitGroup
 				for _, p := range []*Proxy{primary.proxy, follower} {
 					for range 2 * p.cfg.MaxHeld {
-						clients.Go(func() { wantRefused(t, p, httptest.NewRequest("POST", "/", strings.NewReader("body")), c.want) })
+						clients.Go(func() { wantRefused(t, p, incoming("POST", "/", strings.NewReader("body")), c.want) })
 					}
 				}
 				clients.Wait()
@@ -89,7 +89,7 @@ func TestPrimaryHoldsAWriteThatItsSenderCannot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				primary, _ := laggingPair(t, Rules{}, time.Hour)
-				r := httptest.NewRequest("POST", "/", nil)
+				r := incoming("POST", "/", nil)
 				r.Header = c.header
 				r.Header.Set(headerNumber, "0")
 				wantRefused(t, primary.peers, r, c.want)

@@ -66,7 +66,7 @@ func TestHeldWritesTakeTurnsWhileAPrimaryOpensManyDatabases(t *testing.T) {
 			for range writes {
 				clients.Go(func() {
 					response, began := httptest.NewRecorder(), time.Now()
-					p.ServeHTTP(response, httptest.NewRequest("POST", "/", nil))
+					p.ServeHTTP(response, incoming("POST", "/", nil))
 					if response.Code != c.wantStatus {
 						t.Errorf("%s: status %d, want %d", name, response.Code, c.wantStatus)
 					}
@@ -100,10 +100,10 @@ func TestHeldReadsTakeTheirOwnTurnsIfOnlyThePrimaryServes(t *testing.T) {
 		var clients sync.WaitGroup
 		defer clients.Wait()
 		for range each {
-			clients.Go(func() { p.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/", nil)) })
+			clients.Go(func() { p.ServeHTTP(httptest.NewRecorder(), incoming("POST", "/", nil)) })
 			clients.Go(func() {
 				response, began := httptest.NewRecorder(), time.Now()
-				p.ServeHTTP(response, httptest.NewRequest("GET", "/", nil))
+				p.ServeHTTP(response, incoming("GET", "/", nil))
 				if held := time.Since(began); response.Code != http.StatusOK || held > 15*s+s/2 {
 					t.Errorf("a read has status %d after %v, want 200 once the primary serves it", response.Code, held)
 				}

@@ -147,7 +147,7 @@ func TestReadThatBreaksOnThePrimarysStandbyIsResent(t *testing.T) {
 
 func TestPrimaryServesNoUnlistedReadAsAStandby(t *testing.T) {
 	primary := newFakeCluster(t, Rules{}, counter).node("n1")
-	r, response := httptest.NewRequest("GET", "/link", nil), httptest.NewRecorder()
+	r, response := incoming("GET", "/link", nil), httptest.NewRecorder()
 	r.Header.Set(headerNumber, "0")
 	r.Header.Set(headerStandby, "")
 	if primary.peers.ServeHTTP(response, r); !errors.Is(peerError(response.Header()), errRefused) || primary.requests() != 0 {
