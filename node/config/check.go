@@ -53,7 +53,11 @@ func (c Config) Prepare() (p Prepared, err error) {
 	}
 	if c.HTTPCert != "" {
 		files := certificate.Files{Cert: c.HTTPCert, Key: c.HTTPKey, ClientCA: c.HTTPClientCA}
-		_, err := certificate.Open(files, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
+		_, err := certificate.Open(files, nil, nil, slog.New(slog.DiscardHandler))
+		errs = append(errs, err)
+	}
+	if c.HTTPSCert != "" {
+		_, err := certificate.Open(certificate.Files{Cert: c.HTTPSCert, Key: c.HTTPSKey, Proxy: true}, nil, nil, slog.New(slog.DiscardHandler))
 		errs = append(errs, err)
 	}
 	if c.DBDir != "" {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/node/proxy"
 )
 
 func TestParseDatabase(t *testing.T) {
@@ -84,6 +86,11 @@ func TestValidate(t *testing.T) {
 		{"nats with a password", func(c *Config) { c.NATS = "lsnode:geheim@10.0.0.9:4222" }, `--nats "…@10.0.0.9:4222": must be nats://HOST:PORT or tls://HOST:PORT`},
 		{"http key alone", func(c *Config) { c.HTTPKey = "/k" }, `--http-key /k requires --http-cert`},
 		{"http certificate alone", func(c *Config) { c.HTTPCert = "/c" }, `--http-cert /c requires --http-key`},
+		{"https key alone", func(c *Config) { c.HTTPSKey = "/k" }, `--https-key /k requires --https-cert`},
+		{"https certificate alone", func(c *Config) { c.HTTPSCert = "/c" }, `--https-cert /c requires --https-key`},
+		{"plain proxy on the port for https", func(c *Config) {
+			c.HTTPSCert, c.HTTPSKey, c.Proxies = "/c", "/k", []proxy.Route{{Listen: ":443", Target: "127.0.0.1:3000"}}
+		}, `--https-cert opens port 443 by itself`},
 		{"http authorities alone", func(c *Config) { c.HTTPClientCA = "/a" }, `--http-client-ca /a requires TLS; also pass --http-cert and --http-key`},
 		{"sql time", func(c *Config) { c.SQLTime = -time.Second }, `--sql-idle 2s, --sql-time -1s: both must be positive`},
 		{"sql memory", func(c *Config) { c.SQLMemory = 1000 }, `--sql-memory 1000: must be at least 33554432 bytes`},

@@ -1,5 +1,5 @@
-// Package certificate provides the TLS configuration for a node's HTTP API. It reloads the server
-// certificate when its files change, and verifies client certificates.
+// Package certificate provides the TLS configuration for a node's HTTP API, and the operator's own certificate for the
+// proxy. It reloads a server certificate when its files change, and verifies client certificates.
 package certificate
 
 import (
@@ -12,8 +12,11 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/internal/sys/textfile"
 )
 
 // Files names the PEM files that a server needs for TLS.
@@ -21,7 +24,19 @@ type Files struct {
 	Cert     string // server certificate, followed by any intermediates
 	Key      string // private key
 	ClientCA string // CAs that sign client certificates; if empty, clients need no certificate
+	Proxy    bool   // the files are those of --https-cert and --https-key, not of the HTTP API
 }
+
+// protocol returns the word with which messages distinguish the certificates.
+func (f Files) protocol() string {
+	if f.Proxy {
+		return "HTTPS"
+	}
+	return "HTTP"
+}
+
+// maxFileSize limits each PEM file. A system's bundle of all public authorities has about a twentieth of that.
+const maxFileSize = 4 << 20
 
 // checkInterval is the minimum time between automatic checks for changed certificate files.
 const checkInterval = time.Second
@@ -56,13 +71,16 @@ func (s stamp) same(t stamp) bool {
 
 // Open loads a server certificate from its files.
 //
-// On each load, the callback receives the digest of the certificate's public key, to publish for clients that
+// On each load, the optional callback receives the digest of the certificate's public key, to publish for clients that
 // pin it. If the callback fails, the new certificate is not served.
 //
 // The second argument is an optional client certificate for clients on this host. The server accepts it without
 // a CA's signature.
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
+	if changed == nil {
+		changed = func(string) error { return nil }
+	}
 	c := &Certificate{files: files, local: local, changed: changed, log: log}
 	if err := c.Reload(); err != nil {
 		return nil, err
@@ -93,15 +111,20 @@ func (c *Certificate) TLS() *tls.Config {
 	}
 }
 
+// Current returns the certificate in use, after reloading any changed files if a check is due.
+func (c *Certificate) Current() *tls.Certificate {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reloadIfChangedLocked()
+	return c.pair
+}
+
 // config returns the TLS configuration for a new connection, after reloading any changed files if a check
 // is due.
 func (c *Certificate) config() *tls.Config {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := time.Now(); now.Sub(c.lastCheck) >= checkInterval {
-		c.lastCheck = now
-		c.reloadIfChangedLocked()
-	}
+	c.reloadIfChangedLocked()
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		Certificates: []tls.Certificate{*c.pair}}
 	if pool, local := c.pool, c.local; pool != nil {
@@ -134,19 +157,23 @@ func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Ce
 	return nil
 }
 
-// reloadIfChangedLocked reloads the files if any has changed. It logs a failure once, and does not retry
-// until a file changes again.
+// reloadIfChangedLocked reloads the files if a check is due and any has changed. It logs a failure once, and does not
+// retry until a file changes again.
 func (c *Certificate) reloadIfChangedLocked() {
+	if time.Since(c.lastCheck) < checkInterval {
+		return
+	}
+	c.lastCheck = time.Now()
 	now := c.stampsLocked()
 	if slices.EqualFunc(now[:], c.stamps[:], stamp.same) {
 		return
 	}
 	c.stamps = now
 	if err := c.readLocked(); err != nil {
-		c.log.Error("cannot reload the HTTP certificate; keeping the current one", "error", err)
+		c.log.Error("cannot reload the "+c.files.protocol()+" certificate; keeping the current one", "error", err)
 		return
 	}
-	c.log.Info("reloaded the HTTP certificate", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)
+	c.log.Info("reloaded the "+c.files.protocol()+" certificate", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)
 }
 
 func (c *Certificate) stampsLocked() (all [3]stamp) {
@@ -176,7 +203,7 @@ func (c *Certificate) readLocked() error {
 		return err
 	}
 	if time.Now().After(pair.Leaf.NotAfter) {
-		c.log.Warn("the HTTP certificate has expired; clients that verify it will reject it", "file", c.files.Cert,
+		c.log.Warn("the "+c.files.protocol()+" certificate has expired; clients that verify it will reject it", "file", c.files.Cert,
 			"expired", pair.Leaf.NotAfter)
 	}
 	c.pair, c.pool = pair, pool
@@ -185,19 +212,21 @@ func (c *Certificate) readLocked() error {
 
 // readPair reads a certificate and its key. Its errors name the file and suggest a fix.
 func readPair(files Files) (*tls.Certificate, error) {
-	cert, err := os.ReadFile(files.Cert)
+	protocol := files.protocol()
+	flags := "--" + strings.ToLower(protocol)
+	cert, err := textfile.Read(files.Cert, maxFileSize)
 	if err != nil {
-		return nil, fmt.Errorf("read HTTP certificate: %w; check --http-cert", err)
+		return nil, fmt.Errorf("read %s certificate: %w; check %s-cert", protocol, err, flags)
 	}
-	key, err := os.ReadFile(files.Key)
+	key, err := textfile.Read(files.Key, maxFileSize)
 	if err != nil {
-		return nil, fmt.Errorf("read key of HTTP certificate %s: %w; check --http-key", files.Cert, err)
+		return nil, fmt.Errorf("read key of %s certificate %s: %w; check %s-key", protocol, files.Cert, err, flags)
 	}
-	pair, err := tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 	if err != nil {
 		return nil,
-			fmt.Errorf("read HTTP certificate %s with key %s: %w; provide a certificate and its matching key, both in PEM format",
-				files.Cert, files.Key, err)
+			fmt.Errorf("read %s certificate %s with key %s: %w; provide a certificate and its matching key, both in PEM format",
+				protocol, files.Cert, files.Key, err)
 	}
 	return &pair, nil
 }
@@ -208,12 +237,12 @@ func ReadPool(path, flag string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
 	}
-	body, err := os.ReadFile(path)
+	body, err := textfile.Read(path, maxFileSize)
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w; check %s", err, flag)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(body) {
+	if !pool.AppendCertsFromPEM([]byte(body)) {
 		return nil, fmt.Errorf("read CA certificates: %s has no certificate; pass a PEM file with at least one to %s", path, flag)
 	}
 	return pool, nil

@@ -295,6 +295,8 @@ func TestWrongCertificateFiles(t *testing.T) {
 		{"no certificate", certificate.Files{Cert: none, Key: good.Key, ClientCA: ""}, []string{none, "no such file", "--http-cert"}},
 		{"no key", certificate.Files{Cert: good.Cert, Key: none, ClientCA: ""}, []string{none, good.Cert, "no such file", "--http-key"}},
 		{"another key", certificate.Files{Cert: good.Cert, Key: other.Key, ClientCA: ""}, []string{good.Cert, other.Key, "private key does not match public key", "provide a certificate and its matching key"}},
+		{"no key for the proxy", certificate.Files{Cert: good.Cert, Key: none, Proxy: true}, []string{none, "HTTPS certificate", "--https-key"}},
+		{"endless file", certificate.Files{Cert: "/dev/zero", Key: good.Key, Proxy: true}, []string{"/dev/zero is larger than", "--https-cert"}},
 		{"no PEM", certificate.Files{Cert: text, Key: good.Key, ClientCA: ""}, []string{text, "failed to find any PEM data"}},
 		{"the other way round", certificate.Files{Cert: good.Key, Key: good.Cert, ClientCA: ""}, []string{good.Key, "PEM"}},
 		{"no authorities", certificate.Files{Cert: good.Cert, Key: good.Key, ClientCA: none}, []string{none, "--http-client-ca"}},

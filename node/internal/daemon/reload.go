@@ -39,6 +39,9 @@ func (n *Node) reload(next Config) {
 		n.log.Error("the new configuration is invalid; keeping the current one", "error", err)
 		return
 	}
+	if err := n.proxies.ReloadCertificate(); err != nil {
+		n.log.Error("cannot reload the HTTPS certificate; keeping the current one", "error", err)
+	}
 	added, moved, gone, err := n.registry.Declare(next.Databases)
 	if err != nil {
 		n.log.Error("some databases were not added; a file can belong to only one database", "error", err)
