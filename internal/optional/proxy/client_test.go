@@ -35,6 +35,7 @@ func sendRaw(t *testing.T, n *fakeNode, request string) *http.Response {
 // A client that half-closes its connection still gets the application's response, whether the request is
 // handled locally or forwarded.
 func TestHalfClosedClient(t *testing.T) {
+	onlyHTTP1(t, "half-closed connections")
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
@@ -82,6 +83,7 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 // If an HTTP/1.0 request has no Host header, the application sees the address that the client dialed as the
 // host. Request trailers also reach the application.
 func TestHostAndTrailers(t *testing.T) {
+	onlyHTTP1(t, "half-closed connections")
 	got := make(chan *http.Request, 1)
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(_ http.ResponseWriter, r *http.Request) {

@@ -194,6 +194,23 @@ func TestCanceledStreamEndsAReadButLetsAWriteFinish(t *testing.T) {
 	})
 }
 
+func TestStreamPassesOnItsTrailers(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(rw http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			fmt.Fprint(rw, r.Trailer.Get("Sum"))
+		}
+	})
+	r, err := http.NewRequestWithContext(t.Context(), "POST", "https://shop.example/", io.MultiReader(strings.NewReader("x")))
+	testenv.Must(t, err)
+	r.Trailer = http.Header{"Sum": {"42"}}
+	resp, err := connectHTTP2(t, w.node("n2").proxy).conn.RoundTrip(r)
+	testenv.Must(t, err)
+	if sum, err := io.ReadAll(resp.Body); string(sum) != "42" {
+		t.Errorf("the trailer is %q, %v", sum, err)
+	}
+}
+
 func TestQueryWithWhiteSpaceIsRefused(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	c := connectHTTP2(t, w.node("n2").proxy)
