@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ func TestPageShowsADeploysStep(t *testing.T) {
 	defer cancel()
 	o := healthy()
 	o.Status.Application = &api.Application{State: api.ApplicationRestarting, Deploy: &api.Deploy{Step: api.DeployMigrating, WritesHeld: true}}
-	other := &o.Status.Nodes[1]
+	other := &o.Status.Nodes[slices.IndexFunc(o.Status.Nodes, func(n api.Node) bool { return n.Name != o.Status.Node })]
 	other.Application = api.ApplicationRestarting
 	backend := new(scripted)
 	backend.overview.Store(o)
