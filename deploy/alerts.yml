@@ -88,6 +88,18 @@ groups:
           summary: "The --{{ $labels.process }} process on {{ $labels.instance }} is down or keeps exiting"
           description: "Run lsnode status on that node to see the last failure, and check the service's log for the process's output."
 
+      # A renewal begins when a third of the lifetime is left. LsnodeProblem reports its failure at a quarter.
+      - alert: LsnodeCertificateExpiring
+        expr: >-
+          min by (cluster, name) ((lsnode_certificate_expiry_timestamp_seconds - time()
+          < (lsnode_certificate_expiry_timestamp_seconds - lsnode_certificate_start_timestamp_seconds) / 6)
+          * on (instance) group_left (cluster) lsnode_info)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.name }} is not renewed, and expires in {{ $value | humanizeDuration }}"
+          description: "Browsers will then reject the site. Run lsnode health --cluster to see the cause and its remedy."
+
       - alert: LsnodeDatabaseNotServed
         expr: max by (instance, database) (lsnode_database_state{state=~"primary|streaming"}) == 0
         for: 5m

@@ -66,6 +66,9 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	if s.OneCopy != nil { // the recovery gives up the writes that this node lacks
 		next.OneCopy = &OneCopy{}
 	}
+	// This node may be a copy of a host, in a rehearsal. With the old account, the original cluster would pass its checks and
+	// challenges, and the copy would order certificates.
+	next.HTTPS.Account = Account{}
 	// The cluster may have an archive voter, a tie-breaking vote kept in object storage. Forget that voter's ID
 	// and key. The removed members may still be running and using the voter, and the recovered cluster must not
 	// share a vote with them.

@@ -52,6 +52,7 @@ type statusCollector struct {
 	vote, mayFail, followerTXID, followerLag             *prometheus.Desc
 	settingDiffers, retention, expiryBlocked             *prometheus.Desc
 	applicationUp, applicationFailures                   *prometheus.Desc
+	certificateStart, certificateExpiry                  *prometheus.Desc
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
@@ -139,6 +140,7 @@ func newStatusCollector(sources Sources, databases *databaseCollector) *statusCo
 	c.describeDestinations(d)
 	c.describeSettings(d)
 	c.describeApplication(d)
+	c.describeHTTPS(d)
 	c.all = all
 	return c
 }
@@ -241,6 +243,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	c.collectFollowers(set)
 	c.collectSettings(st, set)
 	c.collectApplication(st, set)
+	c.collectHTTPS(st.HTTPS, set)
 	var count [2][2]int // Number of nodes, indexed by [is voter][is alive], with 1 for true.
 	for _, n := range st.Nodes {
 		count[int(boolToFloat(n.Voter))][int(boolToFloat(n.Alive))]++

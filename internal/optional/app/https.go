@@ -12,13 +12,13 @@ import (
 // httpsProxy is the first proxy, which alone serves HTTPS, with the source of its certificates.
 type httpsProxy struct {
 	proxy        *proxy.Proxy
-	certificates proxy.Certificates // nil if there is no source
+	certificates proxy.Certificates
 }
 
 // ownCertificate serves the files of --https-cert and --https-key instead of the cluster's certificates.
 type ownCertificate struct {
 	files   *certificate.Certificate
-	cluster proxy.Certificates // may be nil
+	cluster proxy.Certificates
 }
 
 // Certificate implements [proxy.Certificates].
@@ -29,7 +29,7 @@ func (ownCertificate) Changed() <-chan struct{} { return nil }
 
 // ServeChallenge implements [proxy.Certificates]. An authority may send the cluster's challenge to any host.
 func (c ownCertificate) ServeChallenge(w http.ResponseWriter, r *http.Request) bool {
-	return c.cluster != nil && c.cluster.ServeChallenge(w, r)
+	return c.cluster.ServeChallenge(w, r)
 }
 
 // newProxy returns a proxy with the given configuration, to which it adds the certificates if that is the first proxy.
@@ -37,13 +37,13 @@ func (p *Proxies) newProxy(cfg proxy.Config) (*proxy.Proxy, error) {
 	if cfg.Number > 0 {
 		return proxy.New(cfg), nil
 	}
-	cfg.Certificates = p.Certificates
+	cfg.Certificates = p.Site
 	if c := p.Config; c.HTTPSCert != "" {
 		files, err := certificate.Open(certificate.Files{Cert: c.HTTPSCert, Key: c.HTTPSKey, Proxy: true}, nil, nil, p.Shared.Logger)
 		if err != nil {
 			return nil, err
 		}
-		cfg.Certificates = ownCertificate{files: files, cluster: p.Certificates}
+		cfg.Certificates = ownCertificate{files: files, cluster: p.Site}
 	}
 	first := proxy.New(cfg)
 	p.https.Store(&httpsProxy{proxy: first, certificates: cfg.Certificates})
@@ -63,7 +63,7 @@ func (p *Proxies) HTTPSPort() proxy.PortState {
 
 // HTTPSCertificate returns the newest certificate that this host has for HTTPS, or nil.
 func (p *Proxies) HTTPSCertificate() *tls.Certificate {
-	if first := p.https.Load(); first != nil && first.certificates != nil {
+	if first := p.https.Load(); first != nil {
 		return first.certificates.Certificate("")
 	}
 	return nil

@@ -46,6 +46,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	writeApplication(&b, p, "job worker", st.JobWorker)
 	writeDeploy(&b, st)
 	writeCommands(&b, st.Commands)
+	writeHTTPS(&b, p, st.HTTPS)
 	writeTraffic(&b, p, st)
 	for _, d := range st.Disks {
 		switch free := fmt.Sprintf("%s of %s available; free up disk space", formatSize(d.FreeBytes), formatSize(d.SizeBytes)); {
