@@ -88,11 +88,12 @@ groups:
           summary: "The --{{ $labels.process }} process on {{ $labels.instance }} is down or keeps exiting"
           description: "Run lsnode status on that node to see the last failure, and check the service's log for the process's output."
 
-      # A renewal begins when a third of the lifetime is left. LsnodeProblem reports its failure at a quarter.
+      # A renewal begins when a third of the lifetime is left. LsnodeProblem reports its failure at a quarter,
+      # and this rule at a sixth, but at most ten days before the end.
       - alert: LsnodeCertificateExpiring
         expr: >-
           min by (cluster, name) ((lsnode_certificate_expiry_timestamp_seconds - time()
-          < (lsnode_certificate_expiry_timestamp_seconds - lsnode_certificate_start_timestamp_seconds) / 6)
+          < (lsnode_certificate_expiry_timestamp_seconds - lsnode_certificate_start_timestamp_seconds) / 6 < 10 * 86400)
           * on (instance) group_left (cluster) lsnode_info)
         for: 10m
         labels: {severity: critical}

@@ -74,6 +74,8 @@ func TestMetricsAreThere(t *testing.T) {
 	if len(wanted) < 50 {
 		t.Fatalf("only %d metrics are named: %v", len(wanted), wanted)
 	}
+	// Only a cluster with a certificate has these. TestClusterCertificate in testcluster/frontends fires their alert.
+	wanted = slices.DeleteFunc(wanted, func(name string) bool { return strings.HasPrefix(name, "lsnode_certificate_") })
 	addresses := startNodes(t)
 	output := make([]string, len(addresses))
 	missing := wanted

@@ -70,7 +70,7 @@ type Status struct {
 	// Proxies has the recent requests of this node's proxies. It includes the other nodes' only in the results of
 	// [Client.ClusterStatus] and [Client.Overview].
 	Proxies []ProxyTraffic `json:"proxies,omitempty"`
-	// HTTPS has the cluster's names and the validity of their certificates. It is omitted without --https.
+	// HTTPS has the cluster's names and the validity of the certificates. It is omitted without --https and --https-cert.
 	HTTPS *HTTPS `json:"https,omitempty"`
 	// Commands lists the commands that "lsnode on-primary" is running on this node's host, oldest first.
 	Commands []Command `json:"commands,omitempty"`

@@ -30,6 +30,8 @@ func status() api.Status {
 			{Name: "new", State: api.StateRefused},
 		},
 		Application: &api.Application{State: api.ApplicationFailing, Failures: 4}, JobWorker: &api.Application{State: api.ApplicationStopped},
+		HTTPS: &api.HTTPS{Names: []api.Certificate{{Name: "a.test", NotBefore: time.Unix(100, 0), NotAfter: time.Unix(200, 0)}, {Name: "b.test"}},
+			File: &api.Certificate{Name: "/etc/site.pem", NotBefore: time.Unix(300, 0), NotAfter: time.Unix(400, 0)}},
 		Guard: api.Guard{State: api.GuardAlive, Restarts: 26, Late: 3, LateMS: 250},
 		Disks: []api.Disk{{Path: "/data", SizeBytes: 4096, FreeBytes: 1024}, {Path: "/srv", SizeBytes: 4096, Error: "read-only file system"}}, Voters: api.Voters{MayFail: 2},
 		Settings: &api.Settings{Compared: []string{"archive", "proxy"}, Differences: []api.SettingDifference{{Setting: "proxy", Nodes: []string{"n2", "n3"}}}},

@@ -373,6 +373,7 @@ func TestAlertsFire(t *testing.T) {
 			}
 		})
 	}
+	tested = append(tested, "LsnodeCertificateExpiring") // it needs an authority; see TestClusterCertificate in testcluster/frontends
 	for _, alert := range alerttest.New(t, alertRules).Alerts() {
 		if !slices.Contains(tested, alert) {
 			t.Errorf("no situation fires %s", alert)

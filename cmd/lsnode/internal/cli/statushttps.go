@@ -21,4 +21,7 @@ func writeHTTPS(b *strings.Builder, p palette, https *api.HTTPS) {
 		}
 		fmt.Fprintf(b, "https://%s: %s\n", printable(n.Name), validity)
 	}
+	if file := https.File; file != nil {
+		fmt.Fprintf(b, "this node serves HTTPS with %s, valid until %s\n", printable(file.Name), file.NotAfter.UTC().Format(time.RFC3339))
+	}
 }

@@ -42,8 +42,10 @@ func (s *Service) shared() (shared sharedSettings, err error) {
 	shared = sharedSettings{User: in.user, Writable: in.writable, Sandbox: in.sandbox, Private: s.installedConfig().Mode&otherUsers == 0}
 	isCommand := func(variable string) bool { return strings.HasPrefix(variable, "COMMAND=") }
 	shared.Environment = slices.DeleteFunc(s.cli.withoutSettings(in.settings.variables, keys), isCommand)
-	shared.Config, err = systemd.Edit(in.settings.text, removals(keys))
-	return shared, err
+	if shared.Config, err = systemd.Edit(in.settings.text, removals(keys)); err != nil {
+		return shared, err
+	}
+	return s.withClusterHTTPS(shared)
 }
 
 // Export prints, as JSON, the settings that a new host can copy from this one. On a witness (a voter that

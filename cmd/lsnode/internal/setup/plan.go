@@ -59,6 +59,7 @@ func (v view) plan(ctx context.Context, account systemd.User) (p servicePlan, er
 		return p, err
 	}
 	v.listChanges(&p, given)
+	v.planHTTPS(&p)
 	return p, nil
 }
 

@@ -1,0 +1,144 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/lsnode/lsnode/internal/optional/app/certs"
+	"github.com/lsnode/lsnode/internal/optional/proxy"
+	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/config"
+)
+
+// The names for HTTPS belong to the cluster, so a host's own flags can be absent or outdated.
+
+// httpsFlags returns --https and --https-acme from a source of settings.
+func httpsFlags(get func(key string) []string) certs.Flags {
+	return certs.Flags{Names: config.HTTPSNames(get("https")), Directory: strings.Join(get("https-acme"), "")}
+}
+
+// withClusterHTTPS returns the shared settings with the cluster's names and authority instead of this host's.
+func (s *Service) withClusterHTTPS(shared sharedSettings) (sharedSettings, error) {
+	cluster, err := certs.ClusterFlags(s.dataDir())
+	if err != nil {
+		s.cli.Messagef("warning: the cluster's names for HTTPS are unknown: %v; export on another member\n", err)
+	}
+	if cluster.IsZero() {
+		return shared, nil
+	}
+	keys := []string{"https", "https-acme"}
+	edits := removals(keys)
+	if !cluster.IsOff() {
+		edits = []systemd.Setting{listSetting("https", cluster.Names),
+			{Key: "https-acme", Values: []string{cluster.Directory}, Remove: cluster.Directory == certs.DefaultDirectory}}
+	}
+	shared.Environment = s.cli.withoutSettings(shared.Environment, keys)
+	shared.Config, err = systemd.Edit(shared.Config, edits)
+	return shared, err
+}
+
+// clusterHTTPS returns the cluster's names and authority, or zero if this host knows none.
+func (v view) clusterHTTPS() certs.Flags {
+	if !v.installed.member {
+		return certs.Flags{}
+	}
+	cluster, _ := certs.ClusterFlags(v.dataDir()) // the node reports and replaces an unreadable file
+	return cluster
+}
+
+// requestedHTTPS returns the passed flags that will change the cluster's values.
+func (v view) requestedHTTPS(cluster certs.Flags) certs.Flags {
+	passed := httpsFlags(v.passed.values)
+	overridden := passed.Without(httpsFlags(v.settings.get)) // by a variable
+	return passed.Without(overridden).Without(cluster)
+}
+
+// planHTTPS makes the node apply a passed flag that this host already has, but that another host has changed since.
+func (v view) planHTTPS(p *servicePlan) {
+	cluster := v.clusterHTTPS()
+	requested := v.requestedHTTPS(cluster)
+	if cluster.IsZero() || requested.IsZero() {
+		return
+	}
+	path, text := certs.Reapply(v.dataDir(), httpsFlags(v.installed.settings.get), requested)
+	p.otherFiles = append(p.otherFiles, systemd.File{Path: path, Text: text, Mode: 0o600, Owner: p.account})
+	if !slices.Contains(p.changed, "https") && !slices.Contains(p.changed, "https-acme") {
+		p.changed = append(p.changed, "https")
+	}
+}
+
+// reportHTTPSNames warns of each name that the request drops, and of names that it may not set.
+func (v view) reportHTTPSNames() {
+	cluster := v.clusterHTTPS()
+	requested := v.requestedHTTPS(cluster)
+	joinsRunningCluster := !v.installed.member && v.passed.joins() && !v.passed.has("bootstrap-expect")
+	switch {
+	case len(requested.Names) == 0:
+	case joinsRunningCluster:
+		v.cli.Messagef("warning: a joining host's --https does not replace the cluster's names; to change them, repeat it after the join\n")
+	case cluster.IsOff():
+	case requested.IsOff():
+		for _, name := range cluster.Names {
+			v.notef("warning: --https off ends HTTPS for %s on every host, and deletes its certificate", name)
+		}
+	default:
+		whole := config.HTTPSNames(slices.Concat(cluster.Names, requested.Names))
+		for _, name := range cluster.Names {
+			if !slices.Contains(requested.Names, name) {
+				v.notef("warning: --https gives the whole list, so every host stops serving %s with HTTPS; to keep it, pass%s",
+					name, asFlags("https", whole...))
+			}
+		}
+	}
+}
+
+// checkHTTPSPort checks that the port for HTTPS is free, if the plan changes how this host serves it. The node waits for a taken
+// port, so that is only a warning, unless the plan enables HTTPS for a proxy on port 80. A proxy on another port is
+// behind a web server, which keeps both ports until the certificate exists.
+func (v view) checkHTTPSPort(ctx context.Context, p servicePlan) error {
+	enables := slices.Contains(p.changed, "https") || slices.Contains(p.changed, "https-cert")
+	affected := enables || slices.Contains(p.changed, "proxy") || v.inherited
+	if !affected || !v.willServeHTTPS(p.config) {
+		return nil
+	}
+	var own listeners
+	if v.installed.member && systemd.Active() {
+		st, err := localStatus(ctx, v.dataDir())
+		if err != nil {
+			return nil // the node itself may have the port, and reports a conflict after its restart
+		}
+		if st.HTTPS != nil && st.HTTPS.Listen != "" {
+			own = proxyListeners([]string{st.HTTPS.Listen})
+		}
+	}
+	plain := p.config.Proxies[0].Listen
+	address := proxy.HTTPSAddress(plain)
+	if !errors.Is(own.checkAvailable(address), syscall.EADDRINUSE) {
+		return nil
+	}
+	if enables && strings.HasSuffix(plain, ":80") {
+		return fmt.Errorf("%s is in use by another process (see \"ss -ltnp\"), so this host cannot serve HTTPS; disable that process", address)
+	}
+	v.cli.Messagef("warning: %s is in use by another process (see \"ss -ltnp\"); lsnode serves HTTPS there once you stop it\n", address)
+	return nil
+}
+
+// willServeHTTPS reports whether the planned node opens the port for HTTPS, once it has a certificate.
+func (v view) willServeHTTPS(cfg node.Config) bool {
+	cluster := v.clusterHTTPS()
+	effective := cluster
+	if requested := v.requestedHTTPS(cluster); len(requested.Names) > 0 {
+		effective = requested
+	} else if cluster.IsZero() {
+		effective = httpsFlags(v.settings.get)
+	}
+	hasNames := len(effective.Names) > 0 && !effective.IsOff()
+	return len(cfg.Proxies) > 0 && (hasNames || v.settings.value("https-cert") != "")
+}

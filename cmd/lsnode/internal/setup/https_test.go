@@ -1,0 +1,110 @@
+//go:build linux && cgo
+
+package setup
+
+import (
+	"encoding/json"
+	"net"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/optional/app/certs"
+	"github.com/lsnode/lsnode/internal/sys/systemd"
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testenv"
+)
+
+const testDirectory = "https://127.0.0.1:14000/dir"
+
+// setClusterNames writes the host's copy of the cluster's HTTPS record.
+func (h *testHost) setClusterNames(directory string, names ...string) {
+	data, err := json.Marshal(map[string]any{"version": 1, "record": state.HTTPS{Revision: 2, Names: names, Directory: directory}})
+	testenv.Must(h.t, err)
+	h.write(DataDir+"/https.json", string(data), 0o600)
+}
+
+func httpsRequest(names ...string) Request {
+	return Request{Settings: []systemd.Setting{listSetting("https", names)}}
+}
+
+func TestSetupWarnsOfEachDroppedName(t *testing.T) {
+	for _, c := range []struct{ names, want []string }{
+		{[]string{"c.test"}, []string{"stops serving a.test", "stops serving b.test", "pass --https a.test --https b.test --https c.test"}},
+		{[]string{"B.test"}, []string{"stops serving a.test", "!stops serving b.test"}},
+		{[]string{"a.test", "b.test", "c.test"}, []string{"!warning"}},
+		{[]string{"off"}, []string{"ends HTTPS for a.test", "ends HTTPS for b.test"}},
+	} {
+		h := newMember(t, "name: n1\n")
+		h.setClusterNames(testDirectory, "a.test", "b.test")
+		r := httpsRequest(c.names...)
+		r.Check = true
+		expectText(t, h.configure(r), c.want...)
+	}
+}
+
+func TestSetupAppliesAFlagThatAnotherHostHasChanged(t *testing.T) {
+	h := newMember(t, "name: n1\nhttps-acme: "+testDirectory+"\n")
+	h.configure(httpsRequest("a.test"))
+	h.setClusterNames(testDirectory, "a.test")
+	expectText(t, h.configure(httpsRequest("a.test")), "unchanged", "!warning")
+
+	h.setClusterNames(testDirectory+"2", "b.test")
+	expectText(t, h.configure(Request{}), "unchanged", "!warning")
+	expectText(t, h.configure(httpsRequest("a.test")), "changed https", "!unchanged", "stops serving b.test")
+	expectText(t, h.read(systemctlLog), "restart")
+	// The outdated --https-acme was not passed, so it still counts as applied.
+	expectText(t, h.read(DataDir+"/https-flags.json"), testDirectory, "!a.test")
+}
+
+func TestExportHasTheClustersNames(t *testing.T) {
+	h := newMember(t, "name: n1\nhttps: [old.test]\nhttps-acme: https://127.0.0.1:1/old\n")
+	expectText(t, h.export().Settings.Config, "old.test") // the node has not applied its flags yet
+
+	h.write(EnvironmentFile, "LSNODE_HTTPS=variable.test\n", 0o600)
+	h.setClusterNames(testDirectory, "a.test", "b.test")
+	expectText(t, h.export().Settings, "a.test", "b.test", testDirectory, "!old", "!variable.test")
+	testenv.Must(t, h.open().Export())
+	expectText(t, &h.output, "a.test", testDirectory, "!old")
+	recovering := newTestHost(t).inherit(h, Request{})
+	expectText(t, httpsFlags(recovering.settings.get), "[a.test b.test] "+testDirectory)
+
+	h.setClusterNames(certs.DefaultDirectory, "a.test")
+	expectText(t, h.export().Settings, "a.test", "!https-acme")
+	h.setClusterNames(testDirectory)
+	expectText(t, h.export().Settings, "!https")
+}
+
+func TestSetupChecksThePortForHTTPS(t *testing.T) {
+	const ip = "127.196.0.1"
+	taken, err := net.Listen("tcp", ip+":443")
+	if err != nil {
+		testenv.Missing(t, testenv.Root, "listen on port 443: %v", err)
+	}
+	defer taken.Close()
+	for name, c := range map[string]struct {
+		plain, changed, names, nodeListens string
+		want                               []string
+	}{
+		"enabled on port 80":    {ip + ":80", "https", "a.test", "", []string{"cannot serve HTTPS"}},
+		"behind a web server":   {ip + ":8080", "https", "a.test", "", []string{"once you stop it", "<nil>"}},
+		"moved to port 80":      {ip + ":80", "proxy", "a.test", "", []string{"once you stop it", "<nil>"}},
+		"a deploy":              {ip + ":80", "exec", "a.test", "", []string{"!443"}},
+		"turned off":            {ip + ":80", "https", "off", "", []string{"!443"}},
+		"without HTTPS":         {ip + ":80", "proxy", "", "", []string{"!443"}},
+		"the node has the port": {ip + ":80", "https", "a.test", ip + ":443", []string{"!443"}},
+		"the port is free":      {"127.196.0.2:80", "https", "a.test", "", []string{"!443"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newMember(t, "name: n1\n")
+			h.replaceStatuses(api.Status{HTTPS: &api.HTTPS{Listen: c.nodeListens}})
+			s := h.open()
+			v, err := s.resolve(inputs{installed: s.installed, request: httpsRequest(c.names)})
+			testenv.Must(t, err)
+			err = v.checkHTTPSPort(t.Context(), servicePlan{changed: []string{c.changed},
+				config: node.Config{Proxies: []proxy.Route{{Listen: c.plain}}}})
+			expectText(t, []any{err, h.output.String()}, c.want...)
+		})
+	}
+}
