@@ -29,27 +29,39 @@ type authority struct {
 func startAuthority(t *testing.T, lifetime time.Duration) *authority {
 	t.Helper()
 	dir := t.TempDir()
-	cert, key := localCertificate(t, dir)
+	cert, _ := localCertificate(t, dir)
 	for name, value := range map[string]string{"SSL_CERT_FILE": cert, "REQUESTS_CA_BUNDLE": cert,
 		"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_AUTHZREUSE": "0", "PEBBLE_WFE_NONCEREJECT": "0"} {
 		t.Setenv(name, value)
 	}
 	serve(t, dir, "pebble-challtestsrv", "-defaultIPv4=", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
-	serve(t, dir, "pebble", "-dnsserver", "127.0.0.1:8053", "-config", write(t, dir, "pebble.json", fmt.Sprintf(`{"pebble": {
-		"listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000", "httpPort": 80, "tlsPort": 443,
-		"certificate": %q, "privateKey": %q, "certificateValidityPeriod": %.0f}}`, cert, key, lifetime.Seconds())))
-	for _, port := range []string{"8053", "8055", "14000", "15000"} {
+	for _, port := range []string{"8053", "8055"} {
 		awaitPort(t, "127.0.0.1:"+port)
 	}
-	resp, err := http.Get("https://127.0.0.1:15000/roots/0")
+	return &authority{t, startPebble(t, 14000, lifetime)}
+}
+
+// startPebble starts a Pebble whose API has the given port, and returns its root certificate. It needs the DNS server and
+// the variables of [startAuthority].
+func startPebble(t *testing.T, port int, lifetime time.Duration) *x509.CertPool {
+	t.Helper()
+	dir := t.TempDir()
+	cert, key := localCertificate(t, dir)
+	address, management := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+1000)
+	serve(t, dir, "pebble", "-dnsserver", "127.0.0.1:8053", "-config", write(t, dir, "pebble.json", fmt.Sprintf(`{"pebble": {
+		"listenAddress": %q, "managementListenAddress": %q, "httpPort": 80, "tlsPort": 443,
+		"certificate": %q, "privateKey": %q, "certificateValidityPeriod": %.0f}}`, address, management, cert, key, lifetime.Seconds())))
+	awaitPort(t, address)
+	awaitPort(t, management)
+	resp, err := http.Get("https://" + management + "/roots/0")
 	testenv.Must(t, err)
 	defer resp.Body.Close()
 	root, err := io.ReadAll(resp.Body)
-	a := &authority{t, x509.NewCertPool()}
-	if err != nil || !a.roots.AppendCertsFromPEM(root) {
+	roots := x509.NewCertPool()
+	if err != nil || !roots.AppendCertsFromPEM(root) {
 		t.Fatalf("read Pebble's root certificate: %q, %v", root, err)
 	}
-	return a
+	return roots
 }
 
 // resolve points the site's name to all hosts. Pebble sends its challenges to the one with the given index.

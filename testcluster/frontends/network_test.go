@@ -48,7 +48,8 @@ func isolate(t *testing.T, tools ...string) bool {
 	cmd := exec.Command("unshare", append(args, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=20m")...)
 	// Omit the caller's environment, which may name an HTTP proxy or other certificate authorities.
 	cmd.Env = []string{"LSNODE_ISOLATED=" + t.Name(), "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "LSNODE_LONG=1",
-		"LSNODE_BIN=" + os.Getenv("LSNODE_BIN"), "LSNODE_SEED=" + os.Getenv("LSNODE_SEED")}
+		"LSNODE_BIN=" + os.Getenv("LSNODE_BIN"), "LSNODE_SEED=" + os.Getenv("LSNODE_SEED"),
+		"LSNODE_RELEASED_BIN=" + os.Getenv("LSNODE_RELEASED_BIN")}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
 		t.Errorf("%v\n%s", err, out)
