@@ -48,9 +48,9 @@ func (s *releasedCluster) mountAtSrv() {
 // without a reset.
 func TestSavedClusterContinues(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"aea6dfb5", latestRelease} {
+	for _, release := range []string{"aea6dfb5", testcluster.LatestRelease} {
 		t.Run(release, func(t *testing.T) {
-			if release != latestRelease {
+			if release != testcluster.LatestRelease {
 				testenv.Extended(t, "it covers an earlier release")
 			}
 			t.Parallel()
