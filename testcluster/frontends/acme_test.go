@@ -28,6 +28,13 @@ type authority struct {
 // startAuthority starts Pebble, and makes later child processes trust its API. It validates every order anew.
 func startAuthority(t *testing.T, lifetime time.Duration) *authority {
 	t.Helper()
+	preparePebble(t)
+	return &authority{t, startPebble(t, 14000, lifetime)}
+}
+
+// preparePebble starts the DNS server and sets the variables that all Pebbles of a test share.
+func preparePebble(t *testing.T) {
+	t.Helper()
 	dir := t.TempDir()
 	cert, _ := localCertificate(t, dir)
 	for name, value := range map[string]string{"SSL_CERT_FILE": cert, "REQUESTS_CA_BUNDLE": cert,
@@ -38,11 +45,9 @@ func startAuthority(t *testing.T, lifetime time.Duration) *authority {
 	for _, port := range []string{"8053", "8055"} {
 		awaitPort(t, "127.0.0.1:"+port)
 	}
-	return &authority{t, startPebble(t, 14000, lifetime)}
 }
 
-// startPebble starts a Pebble whose API has the given port, and returns its root certificate. It needs the DNS server and
-// the variables of [startAuthority].
+// startPebble starts a Pebble whose API has the given port, and returns its root certificate. It needs [preparePebble].
 func startPebble(t *testing.T, port int, lifetime time.Duration) *x509.CertPool {
 	t.Helper()
 	dir := t.TempDir()

@@ -50,8 +50,7 @@ type recordedOrder struct {
 	replaces string
 }
 
-// startRecordingAuthority starts the authority of the cluster with the given number. It needs [startAuthority], whose DNS
-// server and whose certificate for the API it shares.
+// startRecordingAuthority starts the authority of the cluster with the given number. It needs [preparePebble].
 func startRecordingAuthority(t *testing.T, number int, lifetime time.Duration, behavior authorityBehavior) *recordingAuthority {
 	t.Helper()
 	port := 14000 + number

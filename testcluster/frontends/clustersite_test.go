@@ -48,7 +48,7 @@ func enterCertifiedNetwork(t *testing.T) *certifiedNetwork {
 	if !isolate(t, "pebble", "pebble-challtestsrv", "sqlite3", "mount", "promtool") {
 		return nil
 	}
-	startAuthority(t, time.Hour)
+	preparePebble(t)
 	startApplication(t)
 	n := &certifiedNetwork{hostsFile: write(t, t.TempDir(), "hosts", "127.0.0.1 localhost\n"), records: map[string]string{}}
 	run(t, "mount", "--bind", n.hostsFile, "/etc/hosts")
@@ -105,7 +105,7 @@ func (s *certifiedSite) configure(peer *testcluster.Node, flags ...string) *test
 	dir := filepath.Join(s.dir, name)
 	testenv.Must(s.t, os.MkdirAll(dir, 0o755))
 	c := testcluster.NodeConfig{Name: name, Binary: os.Getenv("LSNODE_BIN"), DataDir: dir + "/data", LogFile: dir + "/log",
-		Listen: address + ":7400", HTTP: address + ":7480", Args: []string{"--timing", "wan"}}
+		Listen: address + ":7400", HTTP: address + ":7481", Args: []string{"--timing", "wan"}}
 	if !slices.Contains(flags, "--witness") {
 		c.Databases = []string{"app=" + dir + "/app.db"}
 		c.Args = append(c.Args, "--proxy", address+":80="+applicationAddress)
