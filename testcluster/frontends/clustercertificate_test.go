@@ -65,7 +65,7 @@ func testMembersShareOneCertificate(t *testing.T, network *certifiedNetwork) {
 	s.awaitServed(s.name, nil, first, replica)
 	s.await(witness, "the expiry", func(st api.Status) bool { return st.HTTPS != nil && st.HTTPS.Names[0].NotAfter.Equal(cert.NotAfter) })
 	s.await(first, "three voters", func(st api.Status) bool { return st.Voters.MayFail == 1 && findHTTPS(st.Problems, "") == nil })
-	_, err := first.Run(t.Context(), "sync", "app", "--archive")
+	_, err := first.Run(t.Context(), "sync", "app", "--archived")
 	testenv.Must(t, err)
 	s.expectNoLeak(first)
 
