@@ -52,6 +52,12 @@ func testMembersShareOneCertificate(t *testing.T, network *certifiedNetwork) {
 	if out, err := second.Run(t.Context(), "health", "--cluster"); err == nil || !strings.Contains(out, "/etc/hosts") {
 		t.Errorf("without a DNS record, health reports %v:\n%s", err, out)
 	}
+	// Without a certificate, each host can still become primary.
+	s.await(first, "three voters", func(st api.Status) bool { return st.Voters.MayFail == 1 })
+	testenv.Succeeds(t, "a drill", func() error { _, err := second.Run(t.Context(), "drill", "--kill", "--yes"); return err })
+	_ = first.WaitExit(t.Context()) // the drill has killed it
+	s.start(first)
+	testenv.Succeeds(t, "a switchover", func() error { _, err := second.Run(t.Context(), "switchover", "--to", first.Name); return err })
 	s.with(func() {
 		if s.requests > 0 {
 			t.Errorf("the authority got %d requests before the name led to the cluster", s.requests)

@@ -3,16 +3,21 @@
 package setup
 
 import (
+	"context"
+	"crypto/x509"
+	"encoding/base64"
 	"encoding/json"
 	"net"
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/internal/optional/app/certs"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/proxy"
+	"github.com/lsnode/lsnode/testcluster/testcert"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
@@ -20,7 +25,11 @@ const testDirectory = "https://127.0.0.1:14000/dir"
 
 // setClusterNames writes the host's copy of the cluster's HTTPS record.
 func (h *testHost) setClusterNames(directory string, names ...string) {
-	data, err := json.Marshal(map[string]any{"version": 1, "record": state.HTTPS{Revision: 2, Names: names, Directory: directory}})
+	h.setHTTPSRecord(state.HTTPS{Revision: 2, Names: names, Directory: directory})
+}
+
+func (h *testHost) setHTTPSRecord(record state.HTTPS) {
+	data, err := json.Marshal(map[string]any{"version": 1, "record": record})
 	testenv.Must(h.t, err)
 	h.write(DataDir+"/https.json", string(data), 0o600)
 }
@@ -74,6 +83,29 @@ func TestExportHasTheClustersNames(t *testing.T) {
 	expectText(t, h.export().Settings, "a.test", "!https-acme")
 	h.setClusterNames(testDirectory)
 	expectText(t, h.export().Settings, "!https")
+}
+
+func TestExportHasNoHTTPSKey(t *testing.T) {
+	h, cert := newMember(t, "name: n1\n"), testcert.New("a.test")
+	key, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
+	testenv.Must(t, err)
+	h.setHTTPSRecord(state.HTTPS{Revision: 2, Names: []string{"a.test"}, Directory: testDirectory, Account: state.Account{Key: key},
+		Certificates: []state.Certificate{{Chain: cert.Certificate, Key: key}}})
+	trace := base64.StdEncoding.EncodeToString(key[36:48]) // a part of the secret, within the first line of PEM
+	expectText(t, h.read(DataDir+"/https.json"), trace)
+	h.export()
+	expectText(t, h.output.String()+h.read("/site.json"), "a.test", "!"+trace, "!PRIVATE")
+	testenv.Must(t, h.open().Export())
+	expectText(t, &h.output, "a.test", "!"+trace, "!PRIVATE")
+}
+
+func TestAwaitOnlyWarnsOfAMissingCertificate(t *testing.T) {
+	h := newTestHost(t)
+	missing := api.Finding{Kind: health.KindApplication, Node: "n1", Code: api.CodeHTTPS, Message: "a.test has no certificate"}
+	h.write(ConfigFile, "data-dir: "+serveStatuses(t, api.Status{Node: "n1", Settings: &api.Settings{}, Problems: []api.Finding{missing}}), 0o644)
+	h.cli.Ready = func(context.Context, *api.Client) (string, []string, error) { return "ready", nil, nil }
+	testenv.Must(t, h.open().Await(t.Context(), false))
+	expectText(t, &h.output, "ready", "warning: a.test has no certificate")
 }
 
 func TestSetupChecksThePortForHTTPS(t *testing.T) {
