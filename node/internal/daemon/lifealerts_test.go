@@ -334,7 +334,7 @@ var situations = map[string]struct {
 
 func TestAlertsFire(t *testing.T) {
 	t.Parallel()
-	tested := []string{"LsnodeApplicationDown"} // in testcluster
+	tested := []string{"LsnodeApplicationDown", "LsnodeCertificateExpiring"} // in testcluster and its package frontends
 	for name, s := range situations {
 		alerts := strings.Fields("Lsnode" + strings.ReplaceAll(s.alerts, " ", " Lsnode"))
 		tested = append(tested, alerts...)
@@ -373,7 +373,6 @@ func TestAlertsFire(t *testing.T) {
 			}
 		})
 	}
-	tested = append(tested, "LsnodeCertificateExpiring") // it needs an authority; see TestClusterCertificate in testcluster/frontends
 	for _, alert := range alerttest.New(t, alertRules).Alerts() {
 		if !slices.Contains(tested, alert) {
 			t.Errorf("no situation fires %s", alert)
