@@ -83,6 +83,9 @@ func (a *Sockets) RemoveAll() {
 // that are no longer replicated.
 func (a *Sockets) Reconcile(ctx context.Context) {
 	known := map[string]bool{}
+	if a.round == 0 {
+		removeStaleRecords(a.set)
+	}
 	a.round++
 	for i, name := range a.set.Names() {
 		known[name] = true

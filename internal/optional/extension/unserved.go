@@ -28,13 +28,17 @@ const (
 // A mark is a read lock on one byte of the file's directory, which the file's name selects. It therefore adds no file, needs
 // neither disk space nor extended attributes, and covers a database that does not exist yet. It is visible under another
 // mount point, as in the application's container, but not in a copy of the directory. All tenants share one mark, which thus
-// covers future ones. The marks end with the process, when a node that can be replaced or its guard fences the databases.
+// covers future ones.
+//
+// The locks end with the process. If the guard dies too, as in a killed container or a power failure, the files stay writable
+// while another host becomes primary. Each mark is therefore also recorded in an extended attribute, where there is room for one.
 //
 // Unserved is not safe for concurrent use.
 type Unserved struct {
 	set    *catalog.Set
 	locks  map[string]*dirLocks // by directory
 	failed map[string]bool      // the directories whose last error has been logged
+	paths  map[string]bool      // the marked paths
 }
 
 // NewUnserved returns an Unserved that has marked nothing yet.
@@ -75,6 +79,7 @@ func (u *Unserved) Reconcile() {
 // mark marks exactly the given paths, which may end in a pattern. It returns the errors by directory. A directory that does
 // not exist yet is no error.
 func (u *Unserved) mark(paths []string) map[string]error {
+	u.record(paths)
 	wanted := map[string]map[string]bool{}
 	for _, path := range paths {
 		dir := filepath.Dir(path)
@@ -99,6 +104,21 @@ func (u *Unserved) mark(paths []string) map[string]error {
 		}
 	}
 	return errs
+}
+
+// record keeps records for exactly the given paths.
+func (u *Unserved) record(paths []string) {
+	wanted := map[string]bool{}
+	for _, path := range paths {
+		wanted[path] = true
+		_ = writeRecord(path) // The lock suffices while the node runs.
+	}
+	for path := range u.paths {
+		if !wanted[path] {
+			removeRecord(path)
+		}
+	}
+	u.paths = wanted
 }
 
 // Remove removes the marks, so that a program whose embedded node has stopped behaves as on a developer's machine. Call it
@@ -138,7 +158,20 @@ func filePath(set *catalog.Set, name, path string) string {
 	return path
 }
 
-// Release removes the socket of a database file, so that lsnode.so treats the file as unreplicated.
+// removeStaleRecords removes the records that a killed node without --extension has left.
+func removeStaleRecords(set *catalog.Set) {
+	for _, path := range replicatedPaths(set) {
+		removeRecord(path)
+	}
+}
+
+// Release makes lsnode.so treat a database file as unreplicated. It removes the file's socket, and any record that covers
+// the file. A running node renews the record of its tenants.
 func Release(database string) error {
-	return errors.Join(Remove(database), Remove(symlink.Resolve(database)))
+	file, err := filepath.Abs(symlink.Resolve(database))
+	if err != nil {
+		return err
+	}
+	removeCoveringRecords(file)
+	return errors.Join(Remove(database), Remove(file))
 }

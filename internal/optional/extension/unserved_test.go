@@ -2,6 +2,7 @@ package extension
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -65,6 +66,7 @@ func TestMarkCoversOnlyTheFilesThatTheNodeReplicates(t *testing.T) {
 			path := filepath.Join(dir, tt.file)
 			testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 			u := mustMark(t, filepath.Join(dir, tt.mark))
+			u.record(nil) // as without extended attributes
 			db := connect(t, path)
 			if failed := commitNamesFlag(t, db, "CREATE TABLE t(x)"); failed != tt.wantFailure {
 				t.Errorf("the first commit fails = %t, want %t", failed, tt.wantFailure)
@@ -114,6 +116,7 @@ func TestMarkFollowsTheDirectoryAndThenItsReplacement(t *testing.T) {
 	u := mustMark(t, paths...) // before the directory exists
 	testenv.Must(t, os.Mkdir(original, 0o700))
 	u.mark(paths)
+	u.record(nil)                               // as without extended attributes
 	testenv.Must(t, os.Rename(original, moved)) // like another mount point
 	testenv.Must(t, os.Mkdir(original, 0o700))
 	former, replacement := connect(t, filepath.Join(moved, "app.db")), connect(t, paths[0])
@@ -121,11 +124,37 @@ func TestMarkFollowsTheDirectoryAndThenItsReplacement(t *testing.T) {
 		t.Error("a commit succeeds under another path of the same directory")
 	}
 	u.mark(paths)
+	u.record(nil)
 	if !commitNamesFlag(t, replacement, "CREATE TABLE t(x)") {
 		t.Error("a commit succeeds in the directory that has taken the path")
 	}
 	if commitNamesFlag(t, former, "INSERT INTO t VALUES(1)") {
 		t.Error("a commit fails in the former directory")
+	}
+}
+
+func TestMarkOutlastsAKilledNodeUntilTheFileIsReleased(t *testing.T) {
+	for _, mark := range []string{"app.db", tenants, nestedTenants} {
+		dir, copied := t.TempDir(), t.TempDir()
+		path := filepath.Join(dir, "app.db")
+		mustMark(t, filepath.Join(dir, mark)).locks[dir].close()
+		value := make([]byte, 32)
+		n, err := unix.Getxattr(dir, recordPrefix+mark, value)
+		if errors.Is(err, unix.ENOTSUP) {
+			t.Skip("the file system has no extended attributes")
+		}
+		db := connect(t, path)
+		if !commitNamesFlag(t, db, "CREATE TABLE t(x)") {
+			t.Fatalf("%s: a commit succeeds after the node's death", mark)
+		}
+		testenv.Must(t, unix.Setxattr(copied, recordPrefix+mark, value[:n], 0))
+		if commitNamesFlag(t, connect(t, filepath.Join(copied, "app.db")), "CREATE TABLE t(x)") {
+			t.Errorf("%s: a commit fails in a copy of the directory", mark)
+		}
+		testenv.Must(t, Release(path))
+		if commitNamesFlag(t, db, "INSERT INTO t VALUES(1)") {
+			t.Errorf("%s: a commit fails after the file's release", mark)
+		}
 	}
 }
 

@@ -40,6 +40,11 @@ func TestExtensionFindsASocketOrAMarkWhileTheNodeRuns(t *testing.T) {
 		}
 		r.stop()
 		expectMarks("after a stop", false)
+		const record = "user.lsnode.unserved.real.db"
+		if _, err := unix.Getxattr(shared, record, nil); err == nil {
+			t.Error("a record outlasts the node's stop")
+		}
+		_ = unix.Setxattr(shared, record, []byte("1"), 0) // as a killed node leaves it, if the file system can store it
 	}
 }
 

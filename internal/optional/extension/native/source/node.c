@@ -155,8 +155,8 @@ static int lacks_flag(const struct node *n, int *err, char *reply) {
 	int found = *err == ENOENT ? unserved(n->path, length) : 0;
 	if (found < 0) *err = -found;
 	if (found <= 0) return 0;
-	snprintf(reply, LINE_MAX_BYTES, "the node that replicates %.*s runs without --extension; set that flag on every host",
-		(int)length, n->path);
+	snprintf(reply, LINE_MAX_BYTES, "the node that replicates %.*s runs without --extension; set that flag on every host, "
+		"or run \"lsnode release\" on the file if its node is gone", (int)length, n->path);
 	return 1;
 }
 

@@ -6,7 +6,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 /* MAX_NESTING is the greatest depth of a tenant's directory below --db-dir. It must match config.MaxNesting. */
@@ -26,12 +30,32 @@ static int locked(int dir, const char *name) {
 	return fcntl(dir, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && lock.l_len == 1;
 }
 
+/* inode_of returns an open directory's inode number, or 0. It avoids fstat, which glibc exports only since 2.33. */
+static unsigned long long inode_of(int dir) {
+	struct stat info;
+#ifdef SYS_newfstatat
+	return syscall(SYS_newfstatat, dir, ".", &info, 0) == 0 ? info.st_ino : 0;
+#else
+	return fstat(dir, &info) == 0 ? info.st_ino : 0;
+#endif
+}
+
+/* recorded reports whether the open directory has a record for a name, which outlasts a killed node. It must match
+** writeRecord in dirrecords.go. */
+static int recorded(int dir, const char *name) {
+	char attribute[NAME_MAX + 32], value[24], inode[24];
+	snprintf(attribute, sizeof attribute, "user.lsnode.unserved.%s", name);
+	ssize_t length = fgetxattr(dir, attribute, value, sizeof value);
+	if (length <= 0) return 0;
+	return snprintf(inode, sizeof inode, "%llu", inode_of(dir)) == length && memcmp(value, inode, length) == 0;
+}
+
 /* marked returns 1 if a directory has a mark for one of the names, whose list ends with NULL. The empty string is the root
 ** directory. Errors are as in unserved. */
 static int marked(const char *path, const char *const *names) {
 	int found = 0, dir = open(path[0] ? path : "/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir < 0) return errno == EMFILE || errno == ENFILE || errno == ENOMEM ? -errno : 0;
-	for (; *names && !found; names++) found = locked(dir, *names);
+	for (; *names && !found; names++) found = locked(dir, *names) || recorded(dir, *names);
 	close(dir);
 	return found;
 }
