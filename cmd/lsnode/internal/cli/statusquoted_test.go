@@ -24,3 +24,20 @@ func TestStatusPrintsEachErrorOfTheArchiveOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusPrintsAnOutageOnceForAllDatabases(t *testing.T) {
+	st := api.Status{Archive: api.Archive{URL: "s3://b", State: api.ArchiveFailing,
+		Databases: []api.ArchiveDatabase{{Name: "z", Error: "read z/1.ltx: damaged"}}}}
+	for name := range strings.SplitSeq("a b c d e f g h", " ") {
+		st.Archive.Databases = append(st.Archive.Databases, api.ArchiveDatabase{Name: name, Error: "put " + name + "/2.ltx: connection refused"})
+	}
+	for _, st.Problems = range [][]api.Finding{nil, {{Message: "failing: put a/2.ltx: connection refused"}}} {
+		var b strings.Builder
+		testenv.Must(t, writeStatus(&b, false, st))
+		for _, text := range []string{"connection refused", "damaged", "b, c, d, e, f and 2 more: the same cause as for a"} {
+			if count := strings.Count(b.String(), text); count != 1 {
+				t.Errorf("%q appears %d times in:\n%s", text, count, &b)
+			}
+		}
+	}
+}

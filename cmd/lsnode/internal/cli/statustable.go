@@ -188,13 +188,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 			describeRestoreCheck(db.TestedTXID, db.TestedAt))
 	}
 	_ = table.print(b) // Writing to a strings.Builder never fails.
-	for _, db := range a.Databases {
-		for _, problem := range []string{db.Error, db.Warning} {
-			if problem != "" && !quoted(problems, problem) {
-				fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printableError(problem))
-			}
-		}
-	}
+	writeArchiveErrors(b, a.Databases, problems)
 }
 
 // writeVote writes whether the archive casts the third vote in a two-host cluster. If the archive's vote is
