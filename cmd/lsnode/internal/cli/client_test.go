@@ -30,7 +30,8 @@ import (
 
 // fakeNode is a fake backend for a real API server.
 type fakeNode struct {
-	restarts atomic.Int32 // requested after a rollback
+	restarts           atomic.Int32 // requested after a rollback
+	switchoverDeadline atomic.Pointer[time.Time]
 
 	httpapi.Backend // nil; the tests call only the methods below
 
@@ -99,7 +100,9 @@ func (n *fakeNode) recorded() []string {
 	return n.operations
 }
 
-func (n *fakeNode) Switchover(_ context.Context, to string) error {
+func (n *fakeNode) Switchover(ctx context.Context, to string) error {
+	deadline, _ := ctx.Deadline()
+	n.switchoverDeadline.Store(&deadline)
 	return n.record("switchover " + to)
 }
 func (n *fakeNode) Sync(_ context.Context, db string) (api.Synced, error) {
