@@ -121,6 +121,35 @@ func TestRollbackRestartsEveryHostWithoutADeploy(t *testing.T) {
 	}
 }
 
+func TestRollbackRestartsNothingIfItReachesBackBeforeTheLastStart(t *testing.T) {
+	_, h := newCachingPrimary(t, func(*Config) {})
+	n, path := h.node.Load(), h.cfg.Databases[0].Path
+	testenv.Must(t, n.Archived(t.Context(), "app"))
+	good := api.Point{TXID: n.shared.TXLog.Last("app").TXID}
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(2)")
+	h.waitFor("the commit's capture", func() bool { return n.shared.TXLog.Last("app").TXID > good.TXID })
+	h.undo("app", path, "INSERT INTO t VALUES(3)")
+	if got := h.rollBack("app", good); got == nil || len(got.Nodes) != 1 {
+		t.Fatalf("after the restart of an earlier rollback, the restart is %+v, want another one", got)
+	}
+
+	testenv.Must(t, n.Archived(t.Context(), "app"))
+	good.TXID = n.shared.TXLog.Last("app").TXID
+	h.nextExec.Store(new(fmt.Sprintf("sqlite3 -cmd '.timeout 5000' %s 'DELETE FROM t' && exec sleep 600", path)))
+	if end := n.RestartApp(t.Context(), api.RestartApp{Timeout: time.Minute}, func(api.RestartStep) {}); end.Step != api.RestartDone {
+		t.Fatalf("the deploy ends with %+v", end)
+	}
+	pid := n.app.Status().PID
+	for _, got := range []*api.RollbackRestart{h.rollBack("app", good), h.undo("app", path, "INSERT INTO t VALUES(4)")} {
+		if got == nil || len(got.Warnings) != 1 || n.app.Status().PID != pid {
+			t.Errorf("the restart is %+v, want a warning instead", got)
+		}
+	}
+	if rows := dbtest.SQLite(t, path, "SELECT count(*) FROM t"); rows != "1" {
+		t.Errorf("the table has %s rows, want 1", rows)
+	}
+}
+
 func TestRollbackRestartsNothingIfThatCouldDoHarm(t *testing.T) {
 	tenants := t.TempDir()
 	tenant := filepath.Join(tenants, "acme.db")
@@ -157,7 +186,7 @@ func TestRollbackRestartsNothingIfThatCouldDoHarm(t *testing.T) {
 	}
 
 	want(h.undo("app", path, "CREATE TABLE u(a)"), "change of the schema, which a restart could repeat; deploy a corrected release")
-	want(h.undo("app", path, "INSERT INTO t VALUES(2)"), "an earlier rollback has undone a migration")
+	want(h.undo("app", path, "INSERT INTO t VALUES(2)"), "an earlier rollback may have undone a migration")
 
 	testenv.Must(t, n.Archived(t.Context(), "app"))
 	var to api.Point
