@@ -21,7 +21,13 @@ func checkReuse(h Host, v view) (reused bool) {
 	stayed := v.use.Live == v.req.Dir || len(v.use.Intact) == 0
 	// A deploy may follow an update in place, unless it restarts a release whose command is known to fail here.
 	intact := stayed && (!v.isDeploy(t) || t.Dir == v.req.Dir && t.SupersededBy != "")
-	if since, ran := v.use.Intact[v.req.Dir]; ran && !intact && needsIntactDir(v, t) {
+	since, known := v.use.Intact[v.req.Dir]
+	// A standby may never have left the directory, because it has not started the later release. Files that have arrived
+	// since that release ran then belong to the standby's own deploy.
+	if hasLeft := known && v.use.Live != v.req.Dir; !hasLeft && v.deployedAhead(t) && needsIntactDir(v, t) {
+		since, known, intact = t.Began, true, false
+	}
+	if known && !intact && needsIntactDir(v, t) {
 		intact = !h.ModifiedSince(v.req.Dir, since)
 	}
 	h.Local().enter(v.req.ID, v.req.Dir, intact)
