@@ -127,7 +127,8 @@ func (d *deployment) restartApplication(r release) (restarted bool, err error) {
 		return false, err
 	}
 	startedWithNode := d.planned.deployTo == nil // the node then knows nothing of the deploy
-	req := api.RestartApp{Node: d.node, Timeout: deployTimeout, AfterFailure: startedWithNode && r == d.previous}
+	followsFailure := startedWithNode || d.installed.restoresRelease()
+	req := api.RestartApp{Node: d.node, Timeout: deployTimeout, AfterFailure: followsFailure && r == d.previous}
 	return d.cli.RestartApp(d.planned.config.DataDir, req)
 }
 
