@@ -23,6 +23,7 @@
 //	proxy-sync  latency of a POST and a page with and without the proxy's confirmation
 //	proxy-post  confirmed POSTs per second with 1 and 16 clients on one and three hosts, against rqlite
 //	proxy-latency latency of Puma, gunicorn and Node.js at 70% load behind the proxy, against plain nginx
+//	https       requests per CPU second over HTTP/2, against nginx and Caddy in front of the proxy (needs root)
 //	read-scaling  requests per second of a Django site on three hosts, against one host (needs root)
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
 //	tenant-archive  only the archive's share of "tenants": monthly requests and disaster recovery (-tenants)

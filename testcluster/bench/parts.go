@@ -32,6 +32,7 @@ var parts = []part{
 	{"proxy-sync", "latency of a POST and a page with and without the proxy's confirmation", (*bench).proxySync},
 	{"proxy-post", "confirmed POSTs a second through the primary's proxy, beside rqlite's writes", (*bench).proxyPost},
 	{"proxy-latency", "latency of busy application servers behind the proxy, beside plain nginx", (*bench).proxyLatency},
+	{"https", "requests per CPU second over HTTP/2, beside nginx and Caddy in front of the proxy", (*bench).https},
 	{"read-scaling", "requests a second of a Django site on three hosts, beside one host and three unreplicated copies",
 		(*bench).readScaling},
 	{"tenants", "the proxy's cost and guarantees with one database per tenant", (*bench).tenants},
