@@ -125,9 +125,9 @@ func TestWebServers(t *testing.T) {
 	old := w.primary()
 	stays := w.Nodes[slices.IndexFunc(w.Nodes, func(n *testcluster.Node) bool { return n != old })]
 	address := w.address()
-	w.server(caddy, "run", "--adapter", "caddyfile", "--config", w.caddyfile(1, address, "8080", w.fronts, stays))
+	w.server(caddy, "run", "--adapter", "caddyfile", "--config", w.caddyfile(0, address, "8080", w.fronts, stays))
 	servers := map[string]string{"nginx": w.nginx(nginx), "Caddy": address}
-	other := w.caddyfile(2, address, "3000", w.targets, stays)
+	other := w.caddyfile(1, address, "3000", w.targets, stays)
 	if output, err := w.command(caddy, "validate", "--adapter", "caddyfile", "--config", other).CombinedOutput(); err != nil {
 		t.Errorf("Caddy's snippet without lsnode's proxies: %v\n%s", err, output)
 	}

@@ -113,7 +113,7 @@ func TestNginxRenewsOnEveryHost(t *testing.T) {
 	dirs, relays := make([]string, len(hosts)), make([]string, len(hosts))
 	for i, host := range hosts {
 		dirs[i] = t.TempDir()
-		relays[i] = replace(t, snippet(t, "address.md", "nginx", 1), "listen 80;", "listen "+host+":80;")
+		relays[i] = replace(t, snippet(t, "nginx.md", "nginx", relayBlock), "listen 80;", "listen "+host+":80;")
 		serve(t, dirs[i], nginx(t, dirs[i], relays[i])...)
 		awaitPort(t, host+":80")
 	}
@@ -122,41 +122,14 @@ func TestNginxRenewsOnEveryHost(t *testing.T) {
 		reload := strings.Join(nginx(t, dir, relays[i]), " ") + " -s reload"
 		local := fmt.Sprintf(" --config-dir %[1]s/etc --work-dir %[1]s/work --logs-dir %[1]s/log", dir)
 		ca.resolve((i + 1) % len(hosts))
-		obtain := replace(t, snippet(t, "address.md", "shell", 0), "10.0.0.1", host, "/usr/sbin/nginx -s reload", reload)
+		obtain := replace(t, snippet(t, "nginx.md", "shell", 0), "10.0.0.1", host, "/usr/sbin/nginx -s reload", reload)
 		run(t, "sh", "-c", strings.TrimSpace(obtain)+" --server "+directory+local)
-		nginx(t, dir, relays[i]+replace(t, siteBlock(t, "address.md"), "listen 443", "listen "+host+":443", "/etc/letsencrypt", dir+"/etc"))
+		nginx(t, dir, relays[i]+replace(t, siteBlock(t, "nginx.md", tlsLines), "listen 443", "listen "+host+":443", "/etc/letsencrypt", dir+"/etc"))
 		run(t, "sh", "-c", reload)
 		first := ca.awaitCertificate(host, "")
 
 		ca.resolve((i + 2) % len(hosts))
 		run(t, "sh", "-c", "certbot -q renew --no-random-sleep-on-renew"+local) // the command of Debian's timer
 		ca.awaitCertificate(host, first)
-	}
-}
-
-// All hosts obtain their certificates concurrently through the first host, and renew them through the second.
-func TestCaddyRenewsOnEveryHost(t *testing.T) {
-	if !testenv.Long() {
-		t.Skip("waits for certificates to age: LSNODE_LONG=1 runs it")
-	}
-	if !isolate(t, "caddy", "pebble", "pebble-challtestsrv") {
-		return
-	}
-	startApplication(t)
-	ca := startAuthority(t, 20*time.Second)
-	ca.resolve(0)
-	for _, host := range hosts {
-		dir := t.TempDir()
-		global := fmt.Sprintf("{\nadmin off\ndefault_bind %s\nacme_ca %s\nrenew_interval 1s\n}\n", host, directory)
-		serve(t, dir, "caddy", "run", "--config", write(t, dir, "Caddyfile", global+snippet(t, "address.md", "caddy", 0)))
-		awaitPort(t, host+":80")
-	}
-	var first []string
-	for _, host := range hosts {
-		first = append(first, ca.awaitCertificate(host, ""))
-	}
-	ca.resolve(1)
-	for i, host := range hosts {
-		ca.awaitCertificate(host, first[i])
 	}
 }

@@ -37,7 +37,7 @@ type certifiedNetwork struct {
 
 // enterCertifiedNetwork is like [isolate], but returns nil in the first run. In the second run, it starts the DNS server and
 // the application, and replaces /etc/hosts.
-func enterCertifiedNetwork(t *testing.T) *certifiedNetwork {
+func enterCertifiedNetwork(t *testing.T, tools ...string) *certifiedNetwork {
 	t.Helper()
 	if os.Getenv("LSNODE_ISOLATED") == "" {
 		testenv.Extended(t, "starts other programs")
@@ -45,7 +45,7 @@ func enterCertifiedNetwork(t *testing.T) *certifiedNetwork {
 		testenv.Must(t, err)
 		t.Setenv("LSNODE_BIN", path)
 	}
-	if !isolate(t, "pebble", "pebble-challtestsrv", "sqlite3", "mount", "promtool") {
+	if !isolate(t, append(tools, "pebble", "pebble-challtestsrv", "sqlite3", "mount", "promtool")...) {
 		return nil
 	}
 	preparePebble(t)

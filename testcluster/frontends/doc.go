@@ -1,5 +1,5 @@
 // Package frontends tests the manual's configurations for nginx, Caddy and HAProxy: the headers and bodies that
-// they pass on, and how they obtain and renew certificates from Pebble, Let's Encrypt's test server. It also
+// they pass on, and how nginx obtains and renews certificates from Pebble, Let's Encrypt's test server. It also
 // compares a site behind lsnode with the same site behind plain nginx, under six application servers. Clusters with
 // --https obtain their own certificates from Pebble.
 //

@@ -77,8 +77,7 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 	}
 	breakStream, certificates := startApplication(t), t.TempDir()
 	cert, key := localCertificate(t, certificates)
-	ownCertificate := []string{"    tls {\n        issuer acme {\n            disable_tlsalpn_challenge\n        }\n    }\n", "",
-		"\n" + site + " {", "\n" + site + " {\ntls " + cert + " " + key}
+	ownCertificate := []string{"\n" + site + " {", "\n" + site + " {\ntls " + cert + " " + key}
 	for _, tt := range []struct {
 		page, server string
 		number       int
@@ -86,18 +85,17 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 		edits        []string
 	}{
 		{"load-balancers.md", "haproxy", 0, "10.0.0.10:80", []string{"bind :80", "bind 10.0.0.10:80", "1:80 ", "1:8080 ", "2:80 ", "2:8080 ", "3:80 ", "3:8080 "}},
-		{"address.md", "nginx", 0, "10.0.0.1:443", []string{"/etc/letsencrypt/live/" + site, certificates}},
-		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
+		{"nginx.md", "nginx", tlsLines, "10.0.0.1:443", []string{"/etc/letsencrypt/live/" + site, certificates}},
 		{"load-balancers.md", "haproxy", 1, "10.0.0.10:80", nil},
 		{"load-balancers.md", "nginx", 0, "10.0.0.1:80", nil},
 		{"nginx.md", "nginx", 0, "10.0.0.1:80", nil},
-		{"address.md", "caddy", 1, "10.0.0.1:443", ownCertificate[2:]},
-		{"address.md", "caddy", 2, "10.0.0.1:443", ownCertificate[2:]},
+		{"address.md", "caddy", 0, "10.0.0.1:443", ownCertificate},
+		{"address.md", "caddy", 1, "10.0.0.1:443", ownCertificate},
 	} {
 		t.Run(fmt.Sprint(tt.page, " ", tt.server, " ", tt.number), func(t *testing.T) {
 			config := snippet(t, tt.page, tt.server, tt.number)
 			if tt.server == "nginx" {
-				config = siteBlock(t, tt.page)
+				config = siteBlock(t, tt.page, tt.number)
 			}
 			dir, config := t.TempDir(), replace(t, "\n"+config, tt.edits...)
 			switch tt.server {
@@ -116,14 +114,20 @@ func TestConfigurationsPassTrafficFaithfully(t *testing.T) {
 	}
 }
 
-// siteBlock returns the site's nginx block from nginx.md, with the lines that the given page replaces.
-func siteBlock(t *testing.T, page string) string {
+// The numbers of nginx.md's blocks for HTTPS.
+const (
+	tlsLines   = 2
+	relayBlock = 3
+)
+
+// siteBlock returns the site's nginx block from nginx.md, with the lines that a page's block replaces.
+func siteBlock(t *testing.T, page string, number int) string {
 	t.Helper()
-	block, lines := snippet(t, "nginx.md", "nginx", 0), snippet(t, page, "nginx", 0)
-	switch page {
-	case "address.md":
+	block, lines := snippet(t, "nginx.md", "nginx", 0), snippet(t, page, "nginx", number)
+	switch {
+	case number == tlsLines:
 		return replace(t, block, "listen 80;\n", lines)
-	case "load-balancers.md":
+	case page == "load-balancers.md":
 		upstream, _, _ := strings.Cut(block, "map ")
 		return replace(t, block, upstream, lines)
 	}
@@ -141,10 +145,8 @@ func TestManualHasOneNginxBlock(t *testing.T) {
 			t.Errorf("nginx.md has %q: %t, want %t", setting, got, want)
 		}
 	}
-	for _, page := range []string{"address.md", "load-balancers.md"} {
-		if strings.Contains(snippet(t, page, "nginx", 0), "proxy_pass") {
-			t.Errorf("%s repeats the site's block", page)
-		}
+	if strings.Contains(snippet(t, "load-balancers.md", "nginx", 0), "proxy_pass") {
+		t.Error("load-balancers.md repeats the site's block")
 	}
 }
 

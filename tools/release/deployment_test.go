@@ -101,7 +101,7 @@ func (d *deployment) backUp() {
 }
 
 // join runs the README's command for a new host.
-func (d *deployment) join(h *host) { h.do(d.blocks("README.md", "Fail over", 3)[1]) }
+func (d *deployment) join(h *host) { h.do(d.blocks("README.md", "Fail over", 4)[1]) }
 
 func (d *deployment) joinBehindNginx(h *host) {
 	d.join(h)
@@ -116,7 +116,7 @@ func (d *deployment) reloadNginx(h *host) {
 func (d *deployment) runOnPrimary() {
 	d.backUp()
 	d.copyUnitSettings()
-	d.hosts[0].do(d.blocks("README.md", "Fail over", 3)[0])
+	d.hosts[0].do(d.blocks("README.md", "Fail over", 4)[0])
 	d.addHosts(d.join)
 }
 

@@ -14,7 +14,7 @@ type reader struct {
 	public []string // the addresses at which the site must accept writes
 
 	// The README's code blocks.
-	backUp, prepare, addHost, tryFailover, everyHost, addReplica, joinReplica string
+	backUp, prepare, addHost, tryFailover, serveHTTPS, everyHost, addReplica, joinReplica string
 
 	// The failover guide's code blocks for a live site.
 	checkFlags, enableOwnService string
@@ -44,12 +44,12 @@ func filledBlocks(t *testing.T, page, section string, count int, pairs ...string
 }
 
 func newReader(t *testing.T, files labFiles) *reader {
-	failOver := codeBlocks(t, "README.md", "Fail over", 3)
+	failOver := codeBlocks(t, "README.md", "Fail over", 4)
 	replica := codeBlocks(t, "README.md", "Add a read replica", 2)
 	return &reader{
 		site:    newSite(t, files, 0o600),
 		backUp:  codeBlocks(t, "README.md", "Back up and restore one server", 2)[0],
-		prepare: failOver[0], addHost: failOver[1], tryFailover: failOver[2],
+		prepare: failOver[0], addHost: failOver[1], tryFailover: failOver[2], serveHTTPS: failOver[3],
 		everyHost:  codeBlocks(t, "README.md", "Serve reads on every host", 1)[0],
 		addReplica: replica[0], joinReplica: replica[1],
 

@@ -180,7 +180,7 @@ func TestAddress(t *testing.T) {
 		}
 	}
 	t.Log(runOnHosts(t, filepath.Join("testdata", "address.sh"),
-		"chromium", "haproxy", "caddy", "nginx", "keepalived", "dnsmasq-base", "openssl"))
+		"chromium", "haproxy", "nginx", "keepalived", "dnsmasq-base", "openssl"))
 }
 
 // runOnHosts starts three hosts as containers with systemd, runs a script in a fourth container, and

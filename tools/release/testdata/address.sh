@@ -81,20 +81,20 @@ haproxy -D -p /root/haproxy.pid -f /root/haproxy.cfg
 measure "a load balancer" http://127.0.0.1/ primary 0 25
 kill "$(cat /root/haproxy.pid)"
 
-# HTTPS terminated by a proxy on each host.
-sh /old/hosts.sh --port 8080=3000 $hosts >/dev/null
+# HTTPS terminated by lsnode, and then by nginx on each host.
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 9 -subj /CN=site.test -addext 'subjectAltName=DNS:site.test' \
 	-keyout /root/site.key -out /root/site.crt 2>/root/said || fail "$(cat /root/said)"
 for host in $HOST1 $HOST2 $HOST3; do
-	scp -q /root/site.crt /root/site.key root@$host:/etc/caddy/
-	snippet caddy | sed -e 's/app.example.com/site.test/' -e '/^    tls {/,/^    }/c\    tls /etc/caddy/site.crt /etc/caddy/site.key' |
-		ssh root@$host 'cat >/etc/caddy/Caddyfile; chown caddy /etc/caddy/site.key; systemctl --quiet unmask caddy; systemctl --quiet enable --now caddy'
+	scp -q /root/site.crt /root/site.key root@$host:/etc/lsnode/
+	ssh root@$host 'chown app /etc/lsnode/site.key; lsnode setup --https-cert /etc/lsnode/site.crt --https-key /etc/lsnode/site.key --await' >/dev/null
 done
 until_true curl -fsS --cacert /root/site.crt https://site.test/
-measure "a name with three addresses, HTTPS by Caddy" https://site.test/ used 0 25
-each 'systemctl --quiet disable --now caddy; live=/etc/letsencrypt/live/site.test; mkdir -p $live
-	cp /etc/caddy/site.crt $live/fullchain.pem; cp /etc/caddy/site.key $live/privkey.pem'
+measure "a name with three addresses, HTTPS by lsnode" https://site.test/ used 0 25
+each 'lsnode setup --https-cert "" --https-key "" --await >/dev/null; live=/etc/letsencrypt/live/site.test; mkdir -p $live
+	cp /etc/lsnode/site.crt $live/fullchain.pem; cp /etc/lsnode/site.key $live/privkey.pem'
+sh /old/hosts.sh --port 8080=3000 $hosts >/dev/null
 # The lines for HTTPS replace the listen line of the site's block.
+page=$(sed -n '/^## HTTPS$/,$p' /new/nginx.md)
 snippet nginx >/root/https.conf
 page=$(cat /new/nginx.md)
 for host in $HOST1 $HOST2 $HOST3; do
