@@ -267,9 +267,11 @@ func (s *txnWriter) finish(err error) error {
 	l := s.log
 	l.write.Lock()
 	defer l.write.Unlock()
-	l.mu.Lock()
-	delete(l.mu.streams, s.name)
-	l.mu.Unlock()
+	defer func() { // Until the rollback has ended, Trim must spare the segment in which the transaction starts.
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.mu.streams, s.name)
+	}()
 	if l.write.count == s.countBefore+s.written {
 		return errors.Join(err, l.rollback(s.start))
 	}

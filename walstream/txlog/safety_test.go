@@ -193,6 +193,32 @@ func TestTrimSparesTransactionInProgress(t *testing.T) {
 	expect(t, m.Log, "a", walstream.Position{}, []*walstream.Txn{x})
 }
 
+// removalHook is a file system that calls a function before it removes a file.
+type removalHook struct {
+	fileSystem
+	before func()
+}
+
+func (h removalHook) Remove(name string) error {
+	h.before()
+	return h.fileSystem.Remove(name)
+}
+
+// A full disk both fails the transaction and causes a trim.
+func TestTrimSparesTransactionUntilItsRollbackHasEnded(t *testing.T) {
+	m := newMemLog(t, nil)
+	removals := 0
+	m.fs = removalHook{m.fs, func() {
+		if removals++; m.Exceeds(1) {
+			t.Error("Trim may delete the segment that the rollback is about to truncate")
+		}
+	}}
+	m.abandon(func() {})
+	if removals == 0 {
+		t.Error("the rollback has removed no segment")
+	}
+}
+
 // No mark frame shows that the damaged data was durable, and truncating it would silently drop synced commits.
 func TestDamageThatNoCrashExplainsIsReported(t *testing.T) {
 	for name, damage := range map[string]func(*memLog) *memFS{
