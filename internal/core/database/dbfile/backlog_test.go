@@ -18,9 +18,20 @@ func TestRepeatedTransferIsNoProgress(t *testing.T) {
 	if !progresses(5) || progresses(1) || progresses(5) || !progresses(6) {
 		t.Error("progress is not the same as a new maximum")
 	}
-	p.SetVisible(walstream.Position{Epoch: 1, TXID: 1})
+	lacking := walstream.Position{Epoch: 1, TXID: 1}
+	p.ObservePrimary(lacking, time.Now())
+	p.SetState(api.StateCatchingUp, nil)
+	p.SetState(api.StateStreaming, nil)
+	if progresses(6) {
+		t.Error("the repetition is progress after the replica has been streaming")
+	}
+	p.SetVisible(lacking)
 	if !progresses(1) {
 		t.Error("the next transfer makes no progress")
+	}
+	p.SetState(api.StateStreaming, nil)
+	if !progresses(1) {
+		t.Error("the next repair of a current replica makes no progress")
 	}
 }
 
