@@ -58,11 +58,15 @@ func (r *router) unloggedBefore(cutoff time.Time) (names []string) {
 	return names
 }
 
-// stalled reports whether a database is stuck, and neither its capture nor its transfer advances.
+// stalled reports whether a database's commits cannot be confirmed, because its capture or its transfer has stalled. A stalled
+// transfer does not count if one copy confirms them, since only that confirmation keeps the standby from taking over without them.
 func (r *router) stalled(term *role.Session, name string) bool {
-	if r.Stalled(term, name) {
-		return true
-	}
+	transferStalled := r.Stalled(term, name) && !r.confirmsLogAlone(term, name)
+	return transferStalled || r.captureStalled(name)
+}
+
+// captureStalled reports whether a running capture has lacked commits of a database for too long without logging any.
+func (r *router) captureStalled(name string) bool {
 	since, unlogged := r.unloggedSince(name)
 	if !unlogged {
 		return false

@@ -161,6 +161,29 @@ func TestStuckStandbyFailsNoWriteAndTakesOverOnlyAfterCatchingUp(t *testing.T) {
 	})
 }
 
+// Without a witness, these requests would skip the stalled database.
+func TestStalledDatabaseAmongSeveralIsConfirmedWithTheRecord(t *testing.T) {
+	t.Parallel()
+	for name, request := range map[string]func(*witnessShop) *shopVisit{
+		"link": func(s *witnessShop) *shopVisit {
+			return s.sendAround(func() { s.commitUnsynced("tenant") }, "GET /page?takes=100ms")[0]
+		},
+		"retry": func(s *witnessShop) *shopVisit { return s.send(s.primary, "POST /page") },
+	} {
+		virtualtest.RunSub(t, name, func(t *testing.T) {
+			s := openWitnessShop(t, proxy.Rules{})
+			s.addTenant()
+			s.stallTenantOn(s.standby)
+			term := s.first.node().roles.Session()
+			s.await("the tenant stalls", func() bool { return s.first.node().roles.Stalled(term, "tenant") })
+			s.wantWithin(0, time.Second, http.StatusOK, request(s))
+			if !recordStands(s.first) {
+				s.fail("the request is confirmed without the record")
+			}
+		})
+	}
+}
+
 // The standby renews the primary's lease before the failure, so only the record makes it wait.
 func TestStandbyThatLacksConfirmedWritesWaitsForThePrimary(t *testing.T) {
 	t.Parallel()

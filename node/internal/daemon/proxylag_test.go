@@ -26,7 +26,12 @@ func (s *shop) importTenant(transfer time.Duration) {
 // stallTenant keeps the only running follower from storing the database tenant, until that is stuck.
 func (s *shop) stallTenant() {
 	s.hosts[2].crash(true)
-	s.t.Cleanup(s.hosts[1].node().databases.Known("tenant").LockContent())
+	s.stallTenantOn(s.hosts[1])
+}
+
+// stallTenantOn keeps a follower from storing further commits of the database tenant, and commits one.
+func (s *shop) stallTenantOn(follower *lifeHost) {
+	s.t.Cleanup(follower.node().databases.Known("tenant").LockContent())
 	s.commitUnsynced("tenant") // The follower logs this commit, and then blocks.
 	time.Sleep(time.Second)
 	s.commitUnsynced("tenant")
