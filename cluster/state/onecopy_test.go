@@ -41,7 +41,7 @@ func TestOneCopyHolders(t *testing.T) {
 			t.Errorf("%s: %v lack confirmed writes, want %v", name, lack, tt.lack)
 		}
 		want := feature.TrueResponses
-		if tt.state == promoted {
+		if tt.state == promoted || tt.state == recovered {
 			want = feature.Base
 		}
 		if got := tt.state.FeatureLevel(); got != want {

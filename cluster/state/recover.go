@@ -63,12 +63,12 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.recoverRotation()
 	// Resume automatic failover, because pausing it could prevent this node's promotion.
 	next.Paused = nil
-	if s.OneCopy != nil { // the recovery gives up the writes that this node lacks
-		next.OneCopy = &OneCopy{}
-	}
 	// This node may be a copy of a host, in a rehearsal. With the old account, the original cluster would pass its checks and
 	// challenges, and the copy would order certificates.
 	next.HTTPS.Account = Account{}
+	// The recovery gives up the confirmed writes that this node lacks. No late command can follow it, so even the record's
+	// serial number can go, and the state no longer needs that record's feature level.
+	next.OneCopy = nil
 	// The cluster may have an archive voter, a tie-breaking vote kept in object storage. Forget that voter's ID
 	// and key. The removed members may still be running and using the voter, and the recovered cluster must not
 	// share a vote with them.
