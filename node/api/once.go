@@ -80,6 +80,9 @@ type OnceStep struct {
 	// MayFail is set with OnceRun if a deploy returns to an earlier release. A failure of the command is then only a
 	// warning.
 	MayFail bool `json:"mayFail,omitempty"`
+	// Interrupted is set with OnceRun if the command repeats an interrupted attempt that may have committed something. It has
+	// that attempt's Text, and its Points or Since.
+	Interrupted *OnceStep `json:"interrupted,omitempty"`
 }
 
 // OnceEnd reports the result of a command that runs once per cluster, such as a migration.

@@ -2,6 +2,7 @@ package once
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/state"
@@ -37,5 +38,33 @@ func TestRollbackIsOfferedOnlyAfterACommit(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestRepetitionOffersTheRollbackOfAnInterruptedAttempt(t *testing.T) {
+	for name, c := range map[string]struct {
+		attempt func(*testing.T, *fakeCluster, *call)
+		offers  bool
+	}{
+		"interrupted after a commit": {func(_ *testing.T, w *fakeCluster, _ *call) { w.write("app") }, true},
+		"interrupted before":         {func(*testing.T, *fakeCluster, *call) {}, false},
+		"failed":                     {func(_ *testing.T, w *fakeCluster, first *call) { w.write("app"); first.finish(3) }, false},
+		"rolled back":                {func(t *testing.T, w *fakeCluster, _ *call) { w.write("app"); w.rollBack(t, "app", 1) }, false},
+	} {
+		runCase(t, name, func(t *testing.T, w *fakeCluster) {
+			first := w.call(t, "n1", api.Once{Retry: true})
+			start := first.last()
+			c.attempt(t, w, first)
+			w.promote(t, "n2")
+			second := w.call(t, "n2", api.Once{Retry: true})
+			second.want(api.OnceRun, "")
+			offer := second.last().Interrupted
+			if start.Interrupted != nil || (offer != nil) != c.offers {
+				t.Fatalf("the attempts start with the offers %+v and %+v", start.Interrupted, offer)
+			}
+			if c.offers && !maps.Equal(offer.Points, start.Points) {
+				t.Errorf("the offer is %v, want %v", offer.Points, start.Points)
+			}
+		})
 	}
 }
