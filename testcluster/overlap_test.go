@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -320,4 +321,49 @@ func TestOverlapOnEveryHost(t *testing.T) {
 	testenv.Must(t, <-w.deploy(primary, "--node", primary.Name))
 	w.want(follower, "POST", "200 v4")
 	w.wantProcesses(primary, 1)
+}
+
+func TestOverlapBlamesNoReleaseForAChangeOfRole(t *testing.T) {
+	w := startOverlapCluster(t, 3, "--exec-on", "always")
+	primary := w.primary()
+	follower := w.another(primary)
+	dir := filepath.Join(w.Dir, "v2")
+	testenv.Must(t, os.Mkdir(dir, 0o755))
+	w.write("v2/start", "cd .. && exec sh start")
+	for _, n := range w.Nodes {
+		text, err := os.ReadFile(filepath.Join(w.Dir, n.Name+".yml"))
+		testenv.Must(t, err)
+		w.write(n.Name+".yml", strings.Replace(string(text), "exec-dir: "+w.Dir, "exec-dir: "+dir, 1))
+	}
+	w.install("v2")
+	testenv.Must(t, <-w.deploy(primary, "--node", primary.Name))
+	w.block("v2")
+	deployed := w.deploy(follower, "--node", follower.Name)
+	w.notes.await("loading v2 " + follower.Name)
+	_, err := primary.Run(w.ctx, "switchover", "--to", follower.Name)
+	testenv.Must(t, err)
+	w.wantFailure(<-deployed, "deploy again")
+	w.waitUntil("the new primary to know the other hosts' settings", func() bool {
+		return slices.ContainsFunc(w.status(follower).Notices, func(n api.Finding) bool { return strings.Contains(n.Message, "--exec-dir on") })
+	})
+	if w.hasProblem(follower, "whose deploy failed") {
+		t.Error("health blames the release that works on the former primary")
+	}
+}
+
+// With one port, the deploy that follows a failure restores the previous release. With two, it is an ordinary deploy.
+func TestOverlapCountsNoFailedWritesAfterTheNextRelease(t *testing.T) {
+	w := startOverlapCluster(t, 1)
+	n := w.Nodes[0]
+	w.install("broken", "EXIT=3")
+	w.wantFailure(<-w.deploy(n), "keeps serving")
+	w.want(n, "POST", "200 v1")
+	w.install("v2", "INSERT=a broken page")
+	testenv.Must(t, <-w.deploy(n))
+	for range 4 {
+		w.want(n, "POST", "500 v2")
+	}
+	if w.hasProblem(n, "write requests fail") {
+		t.Error("a broken page is a problem after a successful deploy")
+	}
 }

@@ -21,7 +21,7 @@ func (s deployedSite) serve(successes, errors int) {
 	}
 }
 
-func (s deployedSite) deploy(dir string) { s.begin(config.Config{ExecDir: dir})(false) }
+func (s deployedSite) deploy(dir string) { s.begin(config.Config{ExecDir: dir})(releaseWorks) }
 
 func TestNoticeNamesTheWayBackIfErrorsHaveRisenSinceADeploy(t *testing.T) {
 	const toV1, inPlace = "lsnode setup --exec-dir /v1 --await", "run lsnode restart-app"
@@ -48,6 +48,16 @@ func TestNoticeNamesTheWayBackIfErrorsHaveRisenSinceADeploy(t *testing.T) {
 		"gone back":             {func(s deployedSite) { breakLogins(s); s.deploy("/v1"); s.serve(0, 100) }, ""},
 		"repaired":              {func(s deployedSite) { breakLogins(s); s.deploy("/v3"); s.serve(1000, 0) }, ""},
 		"repair has not helped": {func(s deployedSite) { breakLogins(s); s.deploy("/v3"); s.serve(1000, 10) }, toV1},
+		"repair has failed beside the release": {func(s deployedSite) {
+			breakLogins(s)
+			s.begin(config.Config{ExecDir: "/v3"})(releaseRejected)
+		}, toV1},
+		"a rejected release's migration causes errors": {func(s deployedSite) {
+			s.serve(1000, 0)
+			s.deploy("/v2")
+			s.begin(config.Config{ExecDir: "/v3"})(releaseRejected)
+			s.serve(0, 100)
+		}, ""},
 		"outage began before the deploy": {func(s deployedSite) {
 			s.serve(10000, 0)
 			time.Sleep(time.Hour)
@@ -57,7 +67,7 @@ func TestNoticeNamesTheWayBackIfErrorsHaveRisenSinceADeploy(t *testing.T) {
 		}, ""},
 		"after a failed deploy": {func(s deployedSite) {
 			s.serve(1000, 0)
-			s.begin(config.Config{ExecDir: "/v2"})(true)
+			s.begin(config.Config{ExecDir: "/v2"})(releaseFails)
 			s.serve(0, 500)
 			s.deploy("/v3")
 			s.serve(100, 10)
