@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -54,6 +53,7 @@ type Certificate struct {
 	pair      *tls.Certificate // guarded by mu, like the fields below
 	pool      *x509.CertPool
 	stamps    [3]stamp // metadata of the certificate, key and CA files at the last attempt to read them
+	failed    bool     // that attempt has failed
 	lastCheck time.Time
 }
 
@@ -93,7 +93,9 @@ func (c *Certificate) Reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stamps, c.lastCheck = c.stampsLocked(), time.Now()
-	return c.readLocked()
+	err := c.readLocked()
+	c.failed = err != nil
+	return err
 }
 
 // Pin returns the digest of the current certificate's public key.
@@ -157,23 +159,26 @@ func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Ce
 	return nil
 }
 
-// reloadIfChangedLocked reloads the files if a check is due and any has changed. It logs a failure once, and does not
-// retry until a file changes again.
+// reloadIfChangedLocked reloads the files if a check is due and any has changed. It logs a failure once, but retries at
+// each check, because a corrected owner or mode changes no stamp.
 func (c *Certificate) reloadIfChangedLocked() {
 	if time.Since(c.lastCheck) < checkInterval {
 		return
 	}
 	c.lastCheck = time.Now()
 	now := c.stampsLocked()
-	if slices.EqualFunc(now[:], c.stamps[:], stamp.same) {
+	changed := !slices.EqualFunc(now[:], c.stamps[:], stamp.same)
+	if !changed && !c.failed {
 		return
 	}
-	c.stamps = now
-	if err := c.readLocked(); err != nil {
+	err := c.readLocked()
+	c.stamps, c.failed = now, err != nil
+	switch {
+	case err == nil:
+		c.log.Info("reloaded the "+c.files.protocol()+" certificate", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)
+	case changed:
 		c.log.Error("cannot reload the "+c.files.protocol()+" certificate; keeping the current one", "error", err)
-		return
 	}
-	c.log.Info("reloaded the "+c.files.protocol()+" certificate", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)
 }
 
 func (c *Certificate) stampsLocked() (all [3]stamp) {
@@ -208,27 +213,6 @@ func (c *Certificate) readLocked() error {
 	}
 	c.pair, c.pool = pair, pool
 	return nil
-}
-
-// readPair reads a certificate and its key. Its errors name the file and suggest a fix.
-func readPair(files Files) (*tls.Certificate, error) {
-	protocol := files.protocol()
-	flags := "--" + strings.ToLower(protocol)
-	cert, err := textfile.Read(files.Cert, maxFileSize)
-	if err != nil {
-		return nil, fmt.Errorf("read %s certificate: %w; check %s-cert", protocol, err, flags)
-	}
-	key, err := textfile.Read(files.Key, maxFileSize)
-	if err != nil {
-		return nil, fmt.Errorf("read key of %s certificate %s: %w; check %s-key", protocol, files.Cert, err, flags)
-	}
-	pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
-	if err != nil {
-		return nil,
-			fmt.Errorf("read %s certificate %s with key %s: %w; provide a certificate and its matching key, both in PEM format",
-				protocol, files.Cert, files.Key, err)
-	}
-	return &pair, nil
 }
 
 // ReadPool reads CA certificates from a PEM file. It returns nil if path is empty. The flag argument is the

@@ -1,0 +1,66 @@
+package certificate
+
+import (
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/internal/sys/textfile"
+)
+
+// separateBlocks repairs the concatenation of files that begin with a byte order mark, or that lack their last line break.
+// Package pem would skip those blocks silently.
+var separateBlocks = strings.NewReplacer("\ufeff", "\n", "----------BEGIN ", "-----\n-----BEGIN ")
+
+// ContainsPEM reports whether a setting holds the text of a certificate or key instead of its path. Messages repeat paths, so
+// they would disclose the key.
+func ContainsPEM(paths ...string) bool {
+	return slices.ContainsFunc(paths, func(path string) bool { return strings.Contains(path, "-----BEGIN ") })
+}
+
+// readPair reads a certificate and its key. Its errors name the file and suggest a fix.
+func readPair(files Files) (*tls.Certificate, error) {
+	protocol := files.protocol()
+	flags := "--" + strings.ToLower(protocol)
+	cert, err := textfile.Read(files.Cert, maxFileSize)
+	if err != nil {
+		return nil, fmt.Errorf("read %s certificate: %w; check %s-cert", protocol, err, flags)
+	}
+	key, err := textfile.Read(files.Key, maxFileSize)
+	if err != nil {
+		return nil, fmt.Errorf("read key of %s certificate %s: %w; check %s-key", protocol, files.Cert, err, flags)
+	}
+	pair, err := parsePair(separateBlocks.Replace(cert), separateBlocks.Replace(key), files.Proxy)
+	if err != nil {
+		return nil, fmt.Errorf("read %s certificate %s with key %s: %w", protocol, files.Cert, files.Key, err)
+	}
+	return pair, nil
+}
+
+// parsePair parses a chain and its key. If wholeChain is set, it rejects a damaged block, which package tls would skip.
+// Visitors cannot verify a chain that lacks an intermediate certificate.
+func parsePair(chain, key string, wholeChain bool) (*tls.Certificate, error) {
+	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
+	switch {
+	case err != nil && matchesLaterBlock(chain, key):
+		return nil, errors.New("the key's certificate is not the first in the file; move it to the top, before its issuers")
+	case err != nil:
+		return nil, fmt.Errorf("%w; provide a certificate and its matching key, both in PEM format", err)
+	case wholeChain && len(pair.Certificate) < strings.Count("\n"+chain, "\n-----BEGIN CERTIFICATE-----"):
+		return nil, errors.New("a certificate of the chain is truncated or damaged; copy the file again")
+	}
+	return &pair, nil
+}
+
+// matchesLaterBlock reports whether the key belongs to a certificate that follows the chain's first block.
+func matchesLaterBlock(chain, key string) bool {
+	for block, rest := pem.Decode([]byte(chain)); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := tls.X509KeyPair(rest, []byte(key)); err == nil {
+			return true
+		}
+	}
+	return false
+}
