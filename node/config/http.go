@@ -1,14 +1,18 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 
+	"github.com/lsnode/lsnode/internal/core/certificate"
 	"github.com/lsnode/lsnode/internal/core/httpapi"
 )
 
 // validateHTTP checks the combination of TLS files, the CORS origins and the limits for SQL clients.
 func (c Config) validateHTTP() (errs []error) {
 	switch {
+	case certificate.ContainsPEM(c.HTTPCert, c.HTTPKey):
+		errs = append(errs, errors.New("--http-cert and --http-key each take the path of a file, not its text"))
 	case c.HTTPCert != "" && c.HTTPKey == "":
 		errs = append(errs, fmt.Errorf("--http-cert %s requires --http-key", c.HTTPCert))
 	case c.HTTPCert == "" && c.HTTPKey != "":

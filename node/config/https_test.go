@@ -28,3 +28,14 @@ func TestHTTPSFlagsAreValidated(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyInPlaceOfItsPathIsNotRepeated(t *testing.T) {
+	const key = "-----BEGIN PRIVATE KEY-----\nsecret\n-----END PRIVATE KEY-----"
+	for i, c := range []Config{
+		{HTTPSKey: key}, {HTTPSCert: key}, {HTTPSCert: "site.crt", HTTPSKey: key}, {HTTPKey: key}, {HTTPCert: "api.crt", HTTPKey: key},
+	} {
+		if got := fmt.Sprint(c.Validate()); !strings.Contains(got, "path of a file") || strings.Contains(got, "secret") {
+			t.Errorf("configuration %d: %s", i, got)
+		}
+	}
+}

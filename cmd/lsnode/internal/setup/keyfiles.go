@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/internal/core/certificate"
 	"github.com/lsnode/lsnode/internal/core/traits"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
 )
@@ -103,6 +104,8 @@ func (h host) checkKeyFiles(files []keyFile, chosen systemd.User) error {
 	var errs []error
 	for _, f := range files {
 		switch {
+		case certificate.ContainsPEM(f.path):
+			errs = append(errs, fmt.Errorf("--%s takes the path of a file, not its text", f.flag))
 		case !pathExists(f.path):
 			errs = append(errs, fmt.Errorf("%s does not exist on this host; copy it there for user %s, or name another file with --%s",
 				f.path, chosen.Name, f.flag))
