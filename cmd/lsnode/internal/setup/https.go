@@ -99,6 +99,24 @@ func (v view) reportHTTPSNames() {
 	}
 }
 
+// reportRemovedHTTPSFlags warns if the request removes a flag whose value the cluster keeps.
+func (v view) reportRemovedHTTPSFlags() {
+	cluster := v.clusterHTTPS()
+	if cluster.IsZero() {
+		return
+	}
+	removes := func(key string) bool {
+		return v.passed.has(key) && len(v.passed.values(key)) == 0 && v.installed.settings.value(key) != ""
+	}
+	if removes("https") && !cluster.IsOff() {
+		v.notef("warning: without --https, the cluster keeps serving %s; to end that, pass --https off", strings.Join(cluster.Names, ", "))
+	}
+	if removes("https-acme") && cluster.Directory != certs.DefaultDirectory {
+		v.notef("warning: without --https-acme, the cluster keeps the authority %s; for Let's Encrypt, pass --https-acme %s",
+			cluster.Directory, certs.DefaultDirectory)
+	}
+}
+
 // checkHTTPSPort checks that the port for HTTPS is free, if the plan changes how this host serves it. The node waits for a taken
 // port, so that is only a warning, unless the plan enables HTTPS for a proxy on port 80. A proxy on another port is
 // behind a web server, which keeps both ports until the certificate exists.

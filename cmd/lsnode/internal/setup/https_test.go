@@ -67,6 +67,22 @@ func TestSetupAppliesAFlagThatAnotherHostHasChanged(t *testing.T) {
 	expectText(t, h.read(DataDir+"/https-flags.json"), testDirectory, "!a.test")
 }
 
+func TestSetupWarnsThatARemovedFlagStaysInEffect(t *testing.T) {
+	for key, want := range map[string]string{"https": "pass --https off", "https-acme": "pass --https-acme " + certs.DefaultDirectory} {
+		h := newMember(t, "name: n1\nhttps: [a.test]\nhttps-acme: "+testDirectory+"\n")
+		h.setClusterNames(testDirectory, "a.test")
+		removal := Request{Settings: removals([]string{key})}
+		expectText(t, h.configure(removal), want)
+		expectText(t, h.configure(removal), "!warning")
+	}
+}
+
+func TestSetupDoesNotRepeatAKeyInPlaceOfItsPath(t *testing.T) {
+	h := newMember(t, "name: n1\n")
+	err := h.open().Configure(t.Context(), Request{Settings: set("https-key", "-----BEGIN PRIVATE KEY-----\nsecret")})
+	expectText(t, []any{err, h.output.String()}, "path of a file", "!secret")
+}
+
 func TestExportHasTheClustersNames(t *testing.T) {
 	h := newMember(t, "name: n1\nhttps: [old.test]\nhttps-acme: https://127.0.0.1:1/old\n")
 	expectText(t, h.export().Settings.Config, "old.test") // the node has not applied its flags yet
