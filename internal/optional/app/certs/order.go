@@ -34,8 +34,8 @@ const (
 type client struct {
 	acmez.Client
 	transport *http.Transport
-	// retryAfter is the wait that the last response requested, if it reported a rate limit or an outage. Package acmez does not
-	// expose that header.
+	// retryAfter is the longest wait that a response has requested for a rate limit or an outage. Package acmez does not
+	// expose that header, and may send further requests to clean up.
 	retryAfter time.Duration
 }
 
@@ -52,7 +52,7 @@ func (c *client) close() { c.transport.CloseIdleConnections() }
 func (c *client) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := c.transport.RoundTrip(r)
 	if err == nil {
-		c.retryAfter = requestedWait(resp)
+		c.retryAfter = max(c.retryAfter, requestedWait(resp))
 	}
 	return resp, err
 }

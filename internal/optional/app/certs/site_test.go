@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/internal/sys/network"
 	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -229,6 +232,36 @@ func TestAuthoritysClockDecides(t *testing.T) {
 	}
 }
 
+// oneServer is a network on which every address leads to the same server.
+type oneServer struct {
+	network.Network
+	address string
+}
+
+func (n oneServer) Dial(ctx context.Context, dialer net.Dialer, _ string) (net.Conn, error) {
+	return dialer.DialContext(ctx, "tcp", n.address)
+}
+
+func TestOrderIncludesANameThatAFollowerLearnsLate(t *testing.T) {
+	var followerKnows atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		token, isChallenge := strings.CutPrefix(r.URL.Path, challengePath)
+		if isChallenge && (r.Host == "a" || followerKnows.Swap(true)) {
+			fmt.Fprint(w, keyAuthorization(token, "ours"))
+		}
+	}))
+	defer server.Close()
+	h := record("a b", "")
+	h.Directory = server.URL
+	s := (&localCluster{state: &state.State{HTTPS: h}}).site(t.TempDir(), Flags{}, true)
+	var log strings.Builder
+	s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	s.step(network.With(t.Context(), oneServer{address: server.Listener.Addr().String()}), new(authority))
+	if !strings.Contains(log.String(), `"ordering a certificate" names="[a b]"`) {
+		t.Errorf("the order lacks a name: %s", &log)
+	}
+}
+
 func TestBlamedNames(t *testing.T) {
 	b := acme.Identifier{Type: "dns", Value: "b.test"}
 	for name, c := range map[string]struct {
@@ -262,4 +295,44 @@ func TestRequestedWait(t *testing.T) {
 			t.Errorf("status %d with Retry-After %q: %v, want %v", c.status, c.value, got, c.want)
 		}
 	}
+}
+
+// After a failed challenge, acmez deactivates the order's authorizations, and those requests succeed.
+func TestLaterResponseKeepsTheRequestedWait(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/challenge" {
+			w.Header().Set("Retry-After", "3600")
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	}))
+	defer server.Close()
+	c := newClient(server.URL)
+	defer c.close()
+	for _, path := range []string{"/challenge", "/deactivate"} {
+		resp, err := c.HTTPClient.Get(server.URL + path)
+		testenv.Must(t, err)
+		resp.Body.Close()
+	}
+	if c.retryAfter != time.Hour {
+		t.Errorf("the wait is %v, want an hour", c.retryAfter)
+	}
+}
+
+func TestFirstNamesUseTheAuthorityThatWasSetWhileOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := &localCluster{state: state.New()}, t.TempDir()
+		for _, directory := range []string{"other", testDirectory} {
+			runBriefly(t, c.site(dir, Flags{Names: []string{"off"}, Directory: directory}, false))
+		}
+		if h := c.State().HTTPS; h.Revision > 0 {
+			t.Errorf("off has created the record %+v", h)
+		}
+		c, dir = &localCluster{state: state.New()}, t.TempDir()
+		for _, name := range []string{"off", "a"} {
+			runBriefly(t, c.site(dir, Flags{Names: []string{name}, Directory: testDirectory}, false))
+		}
+		if got := c.State().HTTPS.Directory; got != testDirectory {
+			t.Errorf("the directory is %s, want %s", got, testDirectory)
+		}
+	})
 }
