@@ -21,7 +21,7 @@ func TestRecentSetVisitsItsDatabasesOnlyWhenItsResultExpires(t *testing.T) {
 		want(true, 1)
 		time.Sleep(time.Second - 1)
 		want(true, 1)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		want(false, 2)
 		until = time.Now().Add(time.Second)
 		want(false, 2)
