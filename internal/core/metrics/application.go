@@ -1,13 +1,11 @@
 package metrics
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/lsnode/lsnode/node/api"
 )
 
 // describeApplication creates the gauges for the processes that the node runs.
-func (c *statusCollector) describeApplication(d func(name, help string, labels ...string) *prometheus.Desc) {
+func (c *statusCollector) describeApplication(d describer) {
 	c.applicationUp = d("application_up",
 		"1 if the process of --exec or --exec-primary is running and has passed its health check; "+
 			"absent unless it should run on this node.", "process")

@@ -3,13 +3,11 @@ package metrics
 import (
 	"slices"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/lsnode/lsnode/node/api"
 )
 
 // describeHTTPS creates the gauges for the certificates of the first proxy.
-func (c *statusCollector) describeHTTPS(d func(name, help string, labels ...string) *prometheus.Desc) {
+func (c *statusCollector) describeHTTPS(d describer) {
 	c.certificateStart = d("certificate_start_timestamp_seconds",
 		"Unix time from which the certificate of a name in --https, or the file of --https-cert, is valid; absent if the name has none.", "name")
 	c.certificateExpiry = d("certificate_expiry_timestamp_seconds",

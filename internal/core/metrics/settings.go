@@ -3,13 +3,11 @@ package metrics
 import (
 	"slices"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/lsnode/lsnode/node/api"
 )
 
 // describeSettings creates the gauges for settings that differ between nodes, and for the archive's retention.
-func (c *statusCollector) describeSettings(d func(name, help string, labels ...string) *prometheus.Desc) {
+func (c *statusCollector) describeSettings(d describer) {
 	c.settingDiffers = d("setting_differs",
 		"1 if a setting that must agree on all nodes differs on the named node; 0 is reported for this node only.",
 		"setting", "node")

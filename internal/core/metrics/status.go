@@ -56,6 +56,9 @@ type statusCollector struct {
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
+// describer creates the descriptor of the metric "lsnode_" + name, and adds it to the collector.
+type describer func(name, help string, labels ...string) *prometheus.Desc
+
 func newStatusCollector(sources Sources, databases *databaseCollector) *statusCollector {
 	all, rules := databases.describe()
 	d := func(name, help string, labels ...string) *prometheus.Desc {
@@ -69,74 +72,12 @@ func newStatusCollector(sources Sources, databases *databaseCollector) *statusCo
 	c := &statusCollector{
 		version: sources.Version, status: sources.Status, followers: sources.Followers,
 		databases: databases, summary: sources.Summary, rules: rules,
-		info:       d("info", "Always 1; the labels identify this node.", "cluster", "node", "id", "version"),
-		role:       d("role", "1 for this node's current role, 0 for the others.", "role"),
-		epoch:      d("epoch", "Highest epoch known to this node; each election increments it."),
-		hasPrimary: d("has_primary", "1 if this node knows of a primary."),
-		natsFailing: d("nats_failing",
-			"1 while this node cannot connect to the external NATS server, or is denied its use; absent without --nats."),
-		paused:   d("paused", "1 while failover is paused: no node takes over if the primary dies."),
-		rotating: d("token_rotation", "1 while the cluster's token is being rotated; see lsnode status for progress."),
-		nodes:    d("nodes", "Members of the cluster as this node sees them.", "voter", "alive"),
-		guard:    d("guard_alive", "1 while this node's guard is alive, 0 when it has none."),
-		restarts: d("guard_restarts_total", "Times this node's guard died and was restarted."),
-		guardLate: d("guard_late_fences",
-			"Times this node's guard fenced the databases so late that another node may already have been writable, "+
-				"since the data directory was created."),
-		guardLateWorst: d("guard_late_seconds", "Longest time by which the guard was late to fence the databases."),
-		diskFree:       d("disk_free_bytes", "Space available to this node on a file system that it writes to.", "path"),
-		diskSize:       d("disk_size_bytes", "Size of a file system that this node writes to.", "path"),
-		diskFailing: d("disk_failing",
-			"1 while a file system is read-only, failing or hung; see lsnode status for details.",
-			"path"),
-		state: d("database_state", "1 for the database's current state on this node, 0 for the others.", "database", "state"),
-		failing: d("database_error",
-			"1 while the database has an error on this node, such as a full disk; see lsnode status for details.", "database"),
-		dbEpoch: d("database_epoch", "Epoch of the database's position on this node.", "database"),
-		txid:    d("database_txid", "TXID of the database's position on this node.", "database"),
-		synced:  d("database_synced_txid", "TXID known to be durable on a majority.", "database"),
-		lag: d("lag_seconds", "Replication lag: time since this node was last known to be at the primary's position.",
-			"database"),
-		lagTxids:     d("lag_transactions", "Commits on the primary that this node knows of but has not applied.", "database"),
-		walSize:      d("wal_bytes", "Size of the database's WAL.", "database"),
-		damaged:      d("unrepaired_pages", "Damaged pages of this replica that are not repaired yet.", "database"),
-		archiveState: d("archive_state", "1 for the archive's current state, 0 for the others.", "state"),
-		archived:     d("archive_txid", "Last archived TXID of the database, as known to this node.", "database"),
-		archivedAt: d("archive_commit_timestamp_seconds",
-			"Unix time of the newest archived commit, as known to this node.", "database"),
-		backlog: d("archive_backlog_transactions", "Commits not yet archived, as known to this node.", "database"),
-		backlogBytes: d("archive_backlog_bytes", "Log bytes of commits not yet archived; primary only.",
-			"database"),
-		backlogAge: d("archive_backlog_seconds",
-			"Age of the oldest commit waiting to be archived; primary only.", "database"),
-		proven: d("archive_proven_timestamp_seconds",
-			"Unix time of the last check that found every object needed for a restore in the archive.", "database"),
-		tested: d("archive_tested_timestamp_seconds",
-			"Unix time of the last successful test restore of the database.", "database"),
-		vote: d("archive_vote", "1 for the archive's current state as the third voter of two hosts, 0 for the others.",
-			"state"),
-		mayFail:     d("hosts_may_fail", "Number of additional hosts that can fail without stopping writes."),
-		quarantined: d("quarantine_commits", "Commits of the database in quarantine on this node.", "database"),
-		changesTXID: d("changes_txid",
-			"Last TXID in this node's change log; compare with lsnode_database_synced_txid.",
-			"database"),
-		changesBytes: d("changes_list_bytes", "Size of this node's change log.", "database"),
-		changesSent: d("changes_sent_txid",
-			"Last TXID delivered to a sink; compare with lsnode_changes_txid.", "database",
-			"receiver"),
-		changesWait: d("changes_waiting_seconds",
-			"How long delivery to a sink has been failing; 0 if it works or this node is not primary.",
-			"database", "receiver"),
-
-		followerTXID: d("follower_txid", "Last TXID that a follower has on disk; primary only.",
-			"database", "follower"),
-		followerLag: d("follower_lag_transactions",
-			"Commits on the primary's disk that the follower lacked at its last response; primary only.",
-			"database", "follower"),
 	}
-	c.timing = d("timing_level", "1 for the timing level in force on this node, 0 for the others.", "level")
-	c.timingLease = d("timing_lease_seconds", "Length of the lease at this node's timing level.")
-	c.problems = d("problems", "Problems of this kind that this node knows of; see lsnode health --cluster.", "kind")
+	c.describeCluster(d)
+	c.describeHost(d)
+	c.describeReplication(d)
+	c.describeArchive(d)
+	c.describeChanges(d)
 	c.describeDestinations(d)
 	c.describeSettings(d)
 	c.describeApplication(d)
@@ -145,9 +86,95 @@ func newStatusCollector(sources Sources, databases *databaseCollector) *statusCo
 	return c
 }
 
+// describeCluster creates the gauges for this node's role and its view of the cluster.
+func (c *statusCollector) describeCluster(d describer) {
+	c.info = d("info", "Always 1; the labels identify this node.", "cluster", "node", "id", "version")
+	c.role = d("role", "1 for this node's current role, 0 for the others.", "role")
+	c.epoch = d("epoch", "Highest epoch known to this node; each election increments it.")
+	c.hasPrimary = d("has_primary", "1 if this node knows of a primary.")
+	c.paused = d("paused", "1 while failover is paused: no node takes over if the primary dies.")
+	c.rotating = d("token_rotation", "1 while the cluster's token is being rotated; see lsnode status for progress.")
+	c.nodes = d("nodes", "Members of the cluster as this node sees them.", "voter", "alive")
+	c.mayFail = d("hosts_may_fail", "Number of additional hosts that can fail without stopping writes.")
+	c.vote = d("archive_vote", "1 for the archive's current state as the third voter of two hosts, 0 for the others.",
+		"state")
+	c.timing = d("timing_level", "1 for the timing level in force on this node, 0 for the others.", "level")
+	c.timingLease = d("timing_lease_seconds", "Length of the lease at this node's timing level.")
+	c.problems = d("problems", "Problems of this kind that this node knows of; see lsnode health --cluster.", "kind")
+}
+
+// describeHost creates the metrics for this node's guard, its disks and its connection to NATS.
+func (c *statusCollector) describeHost(d describer) {
+	c.guard = d("guard_alive", "1 while this node's guard is alive, 0 when it has none.")
+	c.restarts = d("guard_restarts_total", "Times this node's guard died and was restarted.")
+	c.guardLate = d("guard_late_fences",
+		"Times this node's guard fenced the databases so late that another node may already have been writable, "+
+			"since the data directory was created.")
+	c.guardLateWorst = d("guard_late_seconds", "Longest time by which the guard was late to fence the databases.")
+	c.diskFree = d("disk_free_bytes", "Space available to this node on a file system that it writes to.", "path")
+	c.diskSize = d("disk_size_bytes", "Size of a file system that this node writes to.", "path")
+	c.diskFailing = d("disk_failing",
+		"1 while a file system is read-only, failing or hung; see lsnode status for details.",
+		"path")
+	c.natsFailing = d("nats_failing",
+		"1 while this node cannot connect to the external NATS server, or is denied its use; absent without --nats.")
+}
+
+// describeReplication creates the gauges for each database's state, and for its position on this node and the followers.
+func (c *statusCollector) describeReplication(d describer) {
+	c.state = d("database_state", "1 for the database's current state on this node, 0 for the others.", "database", "state")
+	c.failing = d("database_error",
+		"1 while the database has an error on this node, such as a full disk; see lsnode status for details.", "database")
+	c.dbEpoch = d("database_epoch", "Epoch of the database's position on this node.", "database")
+	c.txid = d("database_txid", "TXID of the database's position on this node.", "database")
+	c.synced = d("database_synced_txid", "TXID known to be durable on a majority.", "database")
+	c.lag = d("lag_seconds", "Replication lag: time since this node was last known to be at the primary's position.",
+		"database")
+	c.lagTxids = d("lag_transactions", "Commits on the primary that this node knows of but has not applied.", "database")
+	c.walSize = d("wal_bytes", "Size of the database's WAL.", "database")
+	c.damaged = d("unrepaired_pages", "Damaged pages of this replica that are not repaired yet.", "database")
+	c.quarantined = d("quarantine_commits", "Commits of the database in quarantine on this node.", "database")
+	c.followerTXID = d("follower_txid", "Last TXID that a follower has on disk; primary only.",
+		"database", "follower")
+	c.followerLag = d("follower_lag_transactions",
+		"Commits on the primary's disk that the follower lacked at its last response; primary only.",
+		"database", "follower")
+}
+
+// describeArchive creates the gauges for the archive's state, backlog and checks.
+func (c *statusCollector) describeArchive(d describer) {
+	c.archiveState = d("archive_state", "1 for the archive's current state, 0 for the others.", "state")
+	c.archived = d("archive_txid", "Last archived TXID of the database, as known to this node.", "database")
+	c.archivedAt = d("archive_commit_timestamp_seconds",
+		"Unix time of the newest archived commit, as known to this node.", "database")
+	c.backlog = d("archive_backlog_transactions", "Commits not yet archived, as known to this node.", "database")
+	c.backlogBytes = d("archive_backlog_bytes", "Log bytes of commits not yet archived; primary only.",
+		"database")
+	c.backlogAge = d("archive_backlog_seconds",
+		"Age of the oldest commit waiting to be archived; primary only.", "database")
+	c.proven = d("archive_proven_timestamp_seconds",
+		"Unix time of the last check that found every object needed for a restore in the archive.", "database")
+	c.tested = d("archive_tested_timestamp_seconds",
+		"Unix time of the last successful test restore of the database.", "database")
+}
+
+// describeChanges creates the gauges for change data capture.
+func (c *statusCollector) describeChanges(d describer) {
+	c.changesTXID = d("changes_txid",
+		"Last TXID in this node's change log; compare with lsnode_database_synced_txid.",
+		"database")
+	c.changesBytes = d("changes_list_bytes", "Size of this node's change log.", "database")
+	c.changesSent = d("changes_sent_txid",
+		"Last TXID delivered to a sink; compare with lsnode_changes_txid.", "database",
+		"receiver")
+	c.changesWait = d("changes_waiting_seconds",
+		"How long delivery to a sink has been failing; 0 if it works or this node is not primary.",
+		"database", "receiver")
+}
+
 // describeDestinations creates the per-destination gauges of an archive with several destinations. The
 // other archive gauges describe all destinations together.
-func (c *statusCollector) describeDestinations(d func(name, help string, labels ...string) *prometheus.Desc) {
+func (c *statusCollector) describeDestinations(d describer) {
 	c.destState = d("archive_place_state",
 		"1 for the current state of an archive destination, 0 for the others.", "place", "state")
 	c.destTXID = d("archive_place_txid", "Last TXID archived to the destination, as known to this node.",
