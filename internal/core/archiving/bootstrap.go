@@ -91,37 +91,11 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		}
 	}
 	r := &bootstrapRestore{bootstrap: b, ownership: ownership}
-	if err := ownership.withResponsiveSources(ctx, func(ctx context.Context, sources []restore.Destination) error {
-		r.sources, r.planned, r.unregistered, r.skipped, r.deleted = sources, nil, nil, nil, map[string]state.Position{}
-		if err := r.plan(ctx); err != nil {
-			return err
-		}
-		for _, at := range sources {
-			if err := r.checkLitestream(ctx, at); err != nil {
-				return err
-			}
-		}
-		if b.Config.Adopt || ownership.Cluster == "" {
-			return nil
-		}
-		for _, at := range sources {
-			r.warnOfNestedCopy(ctx, at, ownership.Cluster)
-		}
-		return r.checkEpochsRecorded(ownership.Owned)
-	}); err != nil {
+	if err := ownership.withResponsiveSources(ctx, r.planFrom); err != nil {
 		return cluster.Origin{}, err
 	}
-	if len(ownership.Owned) == 0 && len(r.planned)+len(r.unregistered)+len(r.deleted) > 0 && !b.Config.Adopt {
-		return cluster.Origin{}, fmt.Errorf("archive %s holds databases (%s) but no %s that identifies their cluster; "+
-			"use another archive, or pass --adopt-archive to transfer the archive and its databases to this cluster",
-			ownership.URLs(), strings.Join(r.archived, ", "), layout.ClusterKey)
-	}
-	if len(r.archived) == 0 { // otherwise the primary checks, without delaying the recovery
-		for _, dest := range ownership.readable {
-			if err := checkArchiveRoot(ctx, dest.store); err != nil {
-				return cluster.Origin{}, err
-			}
-		}
+	if err := r.checkClaimable(ctx); err != nil {
+		return cluster.Origin{}, err
 	}
 	id, err := ownership.Claim(ctx, func() error { return secure.SaveToken(b.Config.DataDir, token) })
 	if err != nil {
@@ -131,21 +105,8 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	known := max(uint64(r.epoch), ownership.HighestEpoch())
-	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
-	// so stop them from writing to the archive.
-	if ownership.Cluster != "" {
-		if !b.Config.Adopt {
-			if err := r.checkUnchanged(ctx); err != nil {
-				return cluster.Origin{}, err
-			}
-		}
-		// Lock the old cluster out of the archive by recording an epoch floor far above its known epochs. A
-		// cluster that started below the floor may not write to the archive.
-		//
-		// Also keep the floor in memory, so that it can be written later to destinations that are unreachable
-		// now.
-		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
-		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
+	if ownership.Cluster != "" { // the cluster is being restored from its own archive
+		if err := r.lockOutOldNodes(ctx, known); err != nil {
 			return cluster.Origin{}, err
 		}
 	}
@@ -159,6 +120,61 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	}
 	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files(), Unregistered: r.unregistered,
 		Skipped: r.skipped, Deleted: r.deleted, Tasks: r.taskHistory()}, nil
+}
+
+// planFrom plans the restore from the given destinations, and checks that they are safe to restore from. It replaces the
+// plan of an earlier call.
+func (r *bootstrapRestore) planFrom(ctx context.Context, sources []restore.Destination) error {
+	r.sources, r.planned, r.unregistered, r.skipped, r.deleted = sources, nil, nil, nil, map[string]state.Position{}
+	if err := r.plan(ctx); err != nil {
+		return err
+	}
+	for _, at := range sources {
+		if err := r.checkLitestream(ctx, at); err != nil {
+			return err
+		}
+	}
+	if r.bootstrap.Config.Adopt || r.ownership.Cluster == "" {
+		return nil
+	}
+	for _, at := range sources {
+		r.warnOfNestedCopy(ctx, at, r.ownership.Cluster)
+	}
+	return r.checkEpochsRecorded(r.ownership.Owned)
+}
+
+// checkClaimable returns an error if the archive has databases of an unknown cluster that the operator has not adopted, or
+// if its URL names a database's directory within another archive.
+func (r *bootstrapRestore) checkClaimable(ctx context.Context) error {
+	if len(r.ownership.Owned) == 0 && len(r.planned)+len(r.unregistered)+len(r.deleted) > 0 && !r.bootstrap.Config.Adopt {
+		return fmt.Errorf("archive %s holds databases (%s) but no %s that identifies their cluster; "+
+			"use another archive, or pass --adopt-archive to transfer the archive and its databases to this cluster",
+			r.ownership.URLs(), strings.Join(r.archived, ", "), layout.ClusterKey)
+	}
+	if len(r.archived) > 0 { // the primary checks the root, without delaying the recovery
+		return nil
+	}
+	for _, dest := range r.ownership.readable {
+		if err := checkArchiveRoot(ctx, dest.store); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lockOutOldNodes stops the nodes from before the restore, which may still be running, from writing to the archive. It
+// records an epoch floor far above known, their highest known epoch. A cluster that started below the floor may not write
+// to the archive.
+func (r *bootstrapRestore) lockOutOldNodes(ctx context.Context, known uint64) error {
+	b := r.bootstrap
+	if !b.Config.Adopt {
+		if err := r.checkUnchanged(ctx); err != nil {
+			return err
+		}
+	}
+	// Also keep the floor in memory, so that it can be written later to destinations that are unreachable now.
+	b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
+	return r.ownership.Renew(ctx, b.archives.EpochFloor.Load())
 }
 
 // token returns the cluster token for a bootstrap. It prefers the configured token, then one that an earlier
