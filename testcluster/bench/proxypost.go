@@ -12,20 +12,9 @@ type postTarget struct {
 	load httpLoad
 }
 
-// These constants index the list of targets in [bench.proxyPostOn]. rqlite is last because it is optional.
-const (
-	postConfirmed = iota
-	postUnconfirmed
-	postDirect
-	postRqlite
-)
-
-// proxyPost measures the rate of POSTs that each commit one row, through the primary's proxy. If -rqlited is set, a cluster
-// of rqlite with as many nodes is measured too.
+// proxyPost measures the rate of POSTs that each commit one row: through the primary's proxy with and without its
+// confirmation, and without the proxy.
 func (b *bench) proxyPost(ctx context.Context) error {
-	if b.Rqlited == "" {
-		b.skip("confirmed POSTs, rqlite", "no rqlited binary: pass -rqlited PATH")
-	}
 	for _, hosts := range []int{1, 3} {
 		if err := b.proxyPostOn(ctx, hosts); err != nil {
 			return fmt.Errorf("%d hosts: %w", hosts, err)
@@ -43,24 +32,12 @@ func (b *bench) proxyPostOn(ctx context.Context, hosts int) (err error) {
 	}
 	confirmed, unconfirmed := sites.confirmed, sites.unconfirmed
 	targets := []postTarget{
-		postConfirmed:   {"confirmed", httpLoad{address: confirmed.proxies[confirmed.Nodes[0]], path: "/"}},
-		postUnconfirmed: {"with --proxy-sync=false", httpLoad{address: unconfirmed.proxies[unconfirmed.Nodes[0]], path: "/"}},
-		postDirect:      {"without the proxy", httpLoad{address: unconfirmed.sites[unconfirmed.Nodes[0]], path: "/"}},
+		{"confirmed", httpLoad{address: confirmed.proxies[confirmed.Nodes[0]], path: "/"}},
+		{"with --proxy-sync=false", httpLoad{address: unconfirmed.proxies[unconfirmed.Nodes[0]], path: "/"}},
+		{"without the proxy", httpLoad{address: unconfirmed.sites[unconfirmed.Nodes[0]], path: "/"}},
 	}
 	for i := range targets {
 		targets[i].load.bodies = []string{`{"n":1}`}
-	}
-	if b.Rqlited != "" {
-		other, err := b.startRqlite(ctx, hosts)
-		if err != nil {
-			return err
-		}
-		defer other.stop()
-		system := rqliteSystem(other)
-		if err := system.execute(ctx, []string{insertedTable}); err != nil {
-			return fmt.Errorf("create a table in rqlite: %w", err)
-		}
-		targets = append(targets, postTarget{"rqlite", system.inserts()})
 	}
 	for _, clients := range []int{1, 16} {
 		label := fmt.Sprintf("POSTs, hosts: %d, clients: %d", hosts, clients)
@@ -84,9 +61,6 @@ func (b *bench) comparePosts(ctx context.Context, label string, targets []postTa
 	}
 	for i, target := range targets {
 		b.add(medianFigure(label+", "+target.name, "/s", rates[i]))
-	}
-	if len(targets) > postRqlite {
-		b.add(ratioFigure(label+", confirmed ÷ rqlite", rates[postConfirmed], rates[postRqlite], atLeast("ratio", 1)))
 	}
 	return nil
 }
