@@ -67,6 +67,14 @@ func processCPUTime(pid int) time.Duration {
 	return time.Duration(t.Nano())
 }
 
+// processesCPUTime returns the sum of the processes' CPU clocks.
+func processesCPUTime(pids []int) (total time.Duration) {
+	for _, pid := range pids {
+		total += processCPUTime(pid)
+	}
+	return total
+}
+
 // commandLimit is the timeout of one measured command or delivery.
 const commandLimit = 10 * time.Minute
 
@@ -106,6 +114,20 @@ func (c invocation) run(ctx context.Context) (time.Duration, error) {
 		return 0, fmt.Errorf("run %s: %w: %.500s", strings.Join(c.argv, " "), err, &messages)
 	}
 	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
+}
+
+// commandOutput runs a program, which must succeed, and returns its standard output.
+func commandOutput(ctx context.Context, argv ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+	defer cancel()
+	var messages bytes.Buffer
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Stderr = &messages
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("run %s: %w: %.500s", strings.Join(argv, " "), err, &messages)
+	}
+	return string(out), nil
 }
 
 // cancelAtText polls a growing file, and calls cancel once the text is near its end.

@@ -1,6 +1,6 @@
 // Command bench benchmarks lsnode with real processes on the local machine. It compares lsnode with bare
-// SQLite, Litestream and rqlite doing the same work, and prints each result (a "figure") with its targets
-// ("aims").
+// SQLite, Litestream, rqlite and PostgreSQL doing the same work, and prints each result (a "figure") with its
+// targets ("aims").
 //
 //	go run ./testcluster/bench [-quick | -long] [-parts lag,rate,…] [-rounds 5] [-against PATH] [-rqlited PATH] [-json FILE]
 //
@@ -21,8 +21,9 @@
 //	changes     write overhead of the change log, and latency of change events
 //	proxy       requests per second through a follower's proxy, against Caddy
 //	proxy-sync  latency of a POST and a page with and without the proxy's confirmation
-//	proxy-post  confirmed POSTs per second with 1 and 16 clients on one and three hosts, against rqlite
+//	proxy-post  confirmed POSTs per second with 1 and 16 clients on one and three hosts, against unconfirmed ones
 //	proxy-latency latency of Puma, gunicorn and Node.js at 70% load behind the proxy, against plain nginx
+//	site        requests per second of a web shop, against PostgreSQL, rqlite and plain SQLite; CPU time per page
 //	https       requests per CPU second over HTTP/2, against nginx and Caddy in front of the proxy (needs root)
 //	read-scaling  requests per second of a Django site on three hosts, against one host (needs root)
 //	tenants     cost of requests, joins and failovers with 3,000 tenants, and signups (-tenants, -signups, -failures)
@@ -65,8 +66,8 @@
 //	slow-tenants  disk operations, commit times and backup delay with 200 tenants on that disk (needs root)
 //	wan         bytes per commit and read replica, the rate on a slow link, and the effect on voters (needs root)
 //
-// If the benchmark runs as root, the parts whose names start with "tenant" run their nodes as the user nobody, who needs
-// access to -dir.
+// If the benchmark runs as root, "site" and the parts whose names start with "tenant" run their nodes as the user nobody,
+// who needs access to -dir.
 //
 // The CPU time of a command or a backfill includes that of the nodes and their helper processes, less what they use when
 // idle. A missing, repeated or misplaced row fails the benchmark.
@@ -77,6 +78,9 @@
 // It needs nginx, gunicorn and Django, and takes about 11 minutes. The cluster is measured behind nginx as a load balancer,
 // with least connections and with round robin. A failed request, or a page that lacks its visitor's last write, fails the
 // benchmark.
+//
+// The "site" benchmark runs the application in testcluster/shop, and needs nginx. Without Debian's package postgresql, it
+// skips that comparison. A failed request, or a confirmed order that the database lacks afterwards, fails the benchmark.
 //
 // The -wan flag selects among the measurements of "wan": bytes, link, outage, fanout and lan.
 //

@@ -32,6 +32,11 @@ func (l httpLoad) run(ctx context.Context, connections int, d time.Duration) (fl
 	for i, body := range l.bodies {
 		requests[i] = l.format(body)
 	}
+	return l.repeat(ctx, connections, d, func(c *loadConn) error { return c.roundTrip(requests[rand.IntN(len(requests))]) })
+}
+
+// repeat is like run, but calls send for each request. Each connection has its own goroutine.
+func (l httpLoad) repeat(ctx context.Context, connections int, d time.Duration, send func(*loadConn) error) (float64, error) {
 	var count atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
 	start := time.Now()
@@ -43,7 +48,7 @@ func (l httpLoad) run(ctx context.Context, connections int, d time.Duration) (fl
 			}
 			defer c.Close()
 			for ; time.Since(start) < d && ctx.Err() == nil; count.Add(1) {
-				if err := c.roundTrip(requests[rand.IntN(len(requests))]); err != nil {
+				if err := send(c); err != nil {
 					return err
 				}
 			}

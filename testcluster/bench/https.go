@@ -154,9 +154,9 @@ func (b *bench) serveOn(c *testcluster.Cluster, name string, command []string, c
 func (b *bench) compareFronts(ctx context.Context, fronts []tlsFront, load http2Load) error {
 	rates := make([][]float64, len(fronts))
 	err := b.rounds(len(fronts), func(_, i int) error {
-		before := fronts[i].cpuTime()
+		before := processesCPUTime(fronts[i].pids)
 		requests, err := load.run(ctx, fronts[i].address, b.Time)
-		rates[i] = append(rates[i], float64(requests)/(fronts[i].cpuTime()-before).Seconds())
+		rates[i] = append(rates[i], float64(requests)/(processesCPUTime(fronts[i].pids)-before).Seconds())
 		return err
 	})
 	if err != nil {
@@ -169,13 +169,6 @@ func (b *bench) compareFronts(ctx context.Context, fronts []tlsFront, load http2
 		}
 	}
 	return nil
-}
-
-func (f tlsFront) cpuTime() (total time.Duration) {
-	for _, pid := range f.pids {
-		total += processCPUTime(pid)
-	}
-	return total
 }
 
 // http2Load requests the page over HTTP/2, from inside a node's network namespace.

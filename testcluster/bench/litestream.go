@@ -84,8 +84,11 @@ func (b *bench) serve(name string, env []string, argv ...string) (*server, error
 }
 
 // stop kills the process and waits for it to exit.
-func (s *server) stop() {
-	s.cmd.Process.Kill() // may have exited already
+func (s *server) stop() { s.stopWith(syscall.SIGKILL) }
+
+// stopWith sends a signal to the process and waits for it to exit.
+func (s *server) stopWith(signal syscall.Signal) {
+	s.cmd.Process.Signal(signal) // may have exited already
 	s.cmd.Wait()
 }
 

@@ -32,7 +32,7 @@ func (m machine) String() string {
 	text := fmt.Sprintf("%s: %d cores (%s), %d MB, Linux %s, %s on %s, load at the start %s; lsnode %s, SQLite %s, %s",
 		m.At.Format(time.RFC3339), m.Cores, m.CPU, m.MemoryMB, m.Kernel, m.Dir, m.FS, m.Load,
 		m.Versions["lsnode"], m.Versions["sqlite"], m.Versions["go"])
-	for _, peer := range []string{"litestream", "rqlite"} {
+	for _, peer := range []string{"litestream", "rqlite", "postgresql"} {
 		if version, ok := m.Versions[peer]; ok {
 			text += ", " + peer + " " + version
 		}

@@ -67,7 +67,7 @@ type noteSite struct {
 	roundRobin       string   // address of another one
 	primary          string   // name of the cluster's primary
 
-	cleanups []func() error
+	cleanups // close stops all processes, and removes the hosts
 }
 
 // start starts all hosts and both load balancers, and waits until they serve the site. Call close even if it fails.
@@ -95,21 +95,13 @@ func (s *noteSite) start(ctx context.Context) (err error) {
 	return err
 }
 
-// close stops all processes, and removes the hosts.
-func (s *noteSite) close() (err error) {
-	for _, cleanup := range slices.Backward(s.cleanups) {
-		err = errors.Join(err, cleanup())
-	}
-	return err
-}
-
 // addHost creates a host, and returns the path of a script that runs program on it.
 func (s *noteSite) addHost(name, program string) (string, error) {
 	group, err := newCPUGroup(name, hostCores)
 	if err != nil {
 		return "", err
 	}
-	s.cleanups = append(s.cleanups, group.remove)
+	s.onClose(group.remove)
 	script := s.b.partPath("on-" + name)
 	return script, group.wrap(script, program)
 }
@@ -118,7 +110,7 @@ func (s *noteSite) addHost(name, program string) (string, error) {
 func (s *noteSite) serve(name string, env []string, argv ...string) (*server, error) {
 	running, err := s.b.serve(name, env, argv...)
 	if err == nil {
-		s.cleanups = append(s.cleanups, func() error { running.stop(); return nil })
+		s.stopOnClose(running)
 	}
 	return running, err
 }
@@ -165,7 +157,7 @@ func (s *noteSite) startCluster(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { s.cleanups = append(s.cleanups, c.Close) }() // after the hosts' cleanups, so that it runs before them
+	defer s.onClose(c.Close) // after the hosts' cleanups, so that it runs before them
 	for i, n := range c.Nodes {
 		if n.Binary, err = s.addHost(n.Name, s.b.binary); err != nil {
 			return nil, err
@@ -192,25 +184,32 @@ func (s *noteSite) startCluster(ctx context.Context) ([]string, error) {
 	return proxies, nil
 }
 
-// startNginx starts nginx, and returns its address once it serves the site. launcher is env, or env on a host. The format
-// arguments of config are nginx's directory, its address and directives.
+// startNginx is like [bench.startNginx], and returns the address once nginx serves the site.
 func (s *noteSite) startNginx(ctx context.Context, name, launcher, config, directives string) (string, error) {
+	nginx, address, err := s.b.startNginx(name, launcher, config, directives)
+	if err != nil {
+		return "", err
+	}
+	s.stopOnClose(nginx)
+	return address, nginx.until(ctx, "the site behind "+name, func() bool { return servesNotes(address) })
+}
+
+// startNginx starts nginx on a free address, which it returns. launcher is env, or env on a host. The format arguments of
+// config are nginx's directory, its address and directives.
+func (b *bench) startNginx(name, launcher, config, directives string) (*server, string, error) {
 	address, err := freeAddresses(1)
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
-	dir := s.b.partPath(name + "-nginx")
+	dir := b.partPath(name + "-nginx")
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		return "", err
+		return nil, "", err
 	}
 	if err := os.WriteFile(dir+"/nginx.conf", fmt.Appendf(nil, config, dir, address[0], directives), 0o644); err != nil {
-		return "", err
+		return nil, "", err
 	}
-	nginx, err := s.serve(name+"-nginx", nil, launcher, "nginx", "-e", "stderr", "-c", dir+"/nginx.conf")
-	if err != nil {
-		return "", err
-	}
-	return address[0], nginx.until(ctx, "the site behind "+name, func() bool { return servesNotes(address[0]) })
+	nginx, err := b.serve(name+"-nginx", nil, launcher, "nginx", "-e", "stderr", "-c", dir+"/nginx.conf")
+	return nginx, address[0], err
 }
 
 // notesEnv returns the variables with which notes.py runs on a host.

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -16,12 +17,20 @@ import (
 // serviceID is the user and group "nobody", which stand in for those of the service.
 const serviceID = 65534
 
-// serviceScript runs the binary beside it as serviceID. A change of user clears the parent-death signal, so the script
-// sets it again.
+// serviceLauncher returns the words that make a command run as serviceID, or none unless the benchmark runs as root. A
+// change of user clears the parent-death signal, so the launcher sets it again.
+func serviceLauncher() []string {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	return []string{"setpriv", fmt.Sprint("--reuid=", serviceID), fmt.Sprint("--regid=", serviceID), "--clear-groups", "--pdeathsig=KILL"}
+}
+
+// serviceScript runs the binary beside it. Its format argument is the [serviceLauncher].
 const serviceScript = `#!/bin/sh
 ulimit -l unlimited 2>/dev/null
 cd "${0%%/*}" || exit
-HOME=$PWD exec setpriv --reuid=%[1]d --regid=%[1]d --clear-groups --pdeathsig=KILL "$PWD/lsnode" "$@"
+HOME=$PWD exec %s "$PWD/lsnode" "$@"
 `
 
 // dropPrivileges makes a cluster's nodes run without root, as the service does, and gives them all files of the running
@@ -36,7 +45,7 @@ func (b *bench) dropPrivileges(c *testcluster.Cluster) error {
 		return fmt.Errorf("copy the binary: %w: %s", err, out)
 	}
 	script := filepath.Join(c.Dir, "unprivileged")
-	if err := os.WriteFile(script, fmt.Appendf(nil, serviceScript, serviceID), 0o755); err != nil {
+	if err := os.WriteFile(script, fmt.Appendf(nil, serviceScript, strings.Join(serviceLauncher(), " ")), 0o755); err != nil {
 		return err
 	}
 	for _, n := range c.Nodes {

@@ -1,0 +1,18 @@
+// The web shop of the benchmark "site". This is a separate module so that lsnode's users do not
+// inherit the PostgreSQL driver.
+module github.com/lsnode/lsnode/testcluster/shop
+
+go 1.27.0
+
+require (
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/mattn/go-sqlite3 v1.14.58
+)
+
+require (
+	github.com/jackc/pgpassfile v1.0.0 // indirect
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+)
