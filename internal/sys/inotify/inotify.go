@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,7 +20,7 @@ const maxEventSize = unix.SizeofInotifyEvent + unix.NAME_MAX + 1
 // if they fit into buf, which must have room for the longest file name.
 func Drain(fd int, buf []byte, handle func(wd int32, mask uint32, name string)) error {
 	for {
-		n, err := unix.Read(fd, buf)
+		n, err := read(fd, buf)
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
@@ -39,4 +40,14 @@ func Drain(fd int, buf []byte, handle func(wd int32, mask uint32, name string)) 
 			return nil
 		}
 	}
+}
+
+// read is like [unix.Read], but does not notify the Go scheduler. It cannot block, and every proxied request calls it.
+// Package rawio explains the cost of that notification.
+func read(fd int, buf []byte) (int, error) {
+	n, _, errno := unix.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(&buf[0])), uintptr(len(buf)))
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
 }
