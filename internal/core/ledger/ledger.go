@@ -120,6 +120,16 @@ func (l *Ledger) Mark() Mark {
 	return Mark{Epoch: l.epoch, Number: l.number}
 }
 
+// Position returns a database's newest recorded position, which the log may not have yet. It is zero for an unknown database.
+func (l *Ledger) Position(name string) walstream.Position {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if element := l.byName[name]; element != nil {
+		return element.Value.(*record).Position
+	}
+	return walstream.Position{}
+}
+
 // Changed returns a channel that is closed when the next number is assigned.
 func (l *Ledger) Changed() <-chan struct{} { return l.changed.Next() }
 

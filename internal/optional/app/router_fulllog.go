@@ -17,7 +17,7 @@ func (r *router) confirmsFiles(name string) bool {
 
 // syncDatabase waits until a database's commits are on a quorum.
 func (w *syncWindow) syncDatabase(ctx context.Context, name string) error {
-	return w.throughLogOrFiles(ctx, name, func() error { return w.Sync(ctx, name) })
+	return w.throughLogOrFiles(ctx, name, func() error { return w.syncRecorded(ctx, name) })
 }
 
 // flushOrSyncFiles logs a database's commits, or makes them durable without the log.

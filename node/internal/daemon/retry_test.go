@@ -244,7 +244,7 @@ func TestSQLRetryWaitsOnceForItsLevel(t *testing.T) {
 
 	insert("2", httpapi.SQLRequest{NoWait: true}, dbtest.Soon, ok)
 	insert("2", majority, dbtest.Soon, ok)
-	if !d.LogSynced(synced.Epoch) {
+	if !d.Synced(d.TXLog.Last(d.Name)) {
 		t.Error("the retry did not sync its first attempt")
 	}
 	for range 2 { // a failed wait covers nothing
