@@ -82,7 +82,7 @@ func TestWriteFailsIfItsSmallResponseIsTruncated(t *testing.T) {
 // A reader may report io.EOF only in the call after its last bytes. By then, the client would have the whole response.
 func TestLastBytesOfABodyWaitForConfirmation(t *testing.T) {
 	const text = "done"
-	unconfirmed := &delivery{syncPage: func(context.Context) error { return errors.New("no majority") }}
+	unconfirmed := &delivery{syncPage: func(context.Context) (Marks, error) { return Marks{}, errors.New("no majority") }}
 	body := &syncedBody{ReadCloser: io.NopCloser(strings.NewReader(text)), ctx: t.Context(), delivery: unconfirmed, left: int64(len(text))}
 	if got, err := io.ReadAll(body); string(got) == text || !errors.Is(err, errUnconfirmed) {
 		t.Errorf("read %q, %v; want an incomplete body and %v", got, err, errUnconfirmed)

@@ -116,10 +116,11 @@ const aborted = 0
 
 // shopVisit is a request. Its result is valid once done is closed.
 type shopVisit struct {
-	name   string
-	done   chan struct{}
-	status int
-	took   time.Duration
+	name     string
+	done     chan struct{}
+	status   int
+	took     time.Duration
+	bookmark string
 }
 
 // send starts a request, such as "POST /order", to a host's proxy.
@@ -136,7 +137,7 @@ func (s *shop) upload(h *lifeHost, request string, body io.Reader) *shopVisit {
 		if response, err := s.client.Do(r); err == nil {
 			defer response.Body.Close()
 			if _, err := io.ReadAll(response.Body); err == nil {
-				v.status = response.StatusCode
+				v.status, v.bookmark = response.StatusCode, response.Header.Get("Lsnode-Bookmark")
 			}
 		}
 		v.took = time.Since(began)

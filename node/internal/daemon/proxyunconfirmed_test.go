@@ -220,3 +220,24 @@ func TestTenantThatWasDeletedOrRemovedStillNeedsAQuorum(t *testing.T) {
 		})
 	}
 }
+
+// The application may have shown a commit that capture has not logged yet. No position covers that commit, so the visitor's next
+// read must go to the primary.
+func TestPageHasABookmarkOnlyIfCaptureIsCurrent(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, thirdHost)
+		s.pass(time.Second)
+		page := s.sendAround(func() { s.exec("INSERT INTO orders VALUES(1)") }, "GET /page?takes=20ms")[0]
+		s.want(http.StatusOK, page)
+		if page.bookmark == "" || page.bookmark == "*" {
+			s.fail("the page has the bookmark %q, want a position", page.bookmark)
+		}
+
+		s.stallCapture()
+		s.exec("INSERT INTO orders VALUES(2)")
+		page = s.send(s.primary, "GET /page")
+		if s.want(http.StatusOK, page); page.bookmark != "*" {
+			s.fail("the page has the bookmark %q, which lacks the last commit", page.bookmark)
+		}
+	})
+}
