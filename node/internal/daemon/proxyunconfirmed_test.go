@@ -4,12 +4,14 @@ import (
 	"context"
 	"net/http"
 	"os"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/core/database"
+	"github.com/lsnode/lsnode/internal/core/database/catalog"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/testcluster/testenv"
@@ -235,6 +237,10 @@ func TestPageHasABookmarkOnlyIfCaptureIsCurrent(t *testing.T) {
 
 		s.stallCapture()
 		s.exec("INSERT INTO orders VALUES(2)")
+		// File timestamps follow real time. The page must start in a later tick, or that commit could be its own.
+		for tick := catalog.FileClock(); !catalog.FileClock().After(tick.Add(10 * time.Millisecond)); {
+			runtime.Gosched()
+		}
 		page = s.send(s.primary, "GET /page")
 		if s.want(http.StatusOK, page); page.bookmark != "*" {
 			s.fail("the page has the bookmark %q, which lacks the last commit", page.bookmark)
