@@ -150,7 +150,8 @@ func (r *recorder) prepare(t *table) *entryQueries {
 
 // arguments returns the parameters of an entry's statement.
 func arguments(key any, rowid int64, versions ...[]rows.Value) []any {
-	args := []any{key}
+	const extra = 2 // room for the operation and the restore point
+	args := append(make([]any, 0, 1+len(versions)*(1+len(versions[0]))+extra), key)
 	for _, row := range versions {
 		args = append(args, rowid)
 		for _, v := range row {

@@ -119,14 +119,21 @@ func literals(values []any) string {
 // joinBetween returns head + strings.Join(parts, separator) + tail. It copies each part only once, because a part can hold a
 // value of many megabytes.
 func joinBetween(head string, parts []string, separator, tail string) string {
-	pieces := append(make([]string, 0, 2*len(parts)+2), head)
+	size := len(head) + len(tail)
+	for _, part := range parts {
+		size += len(separator) + len(part)
+	}
+	var joined strings.Builder
+	joined.Grow(size)
+	joined.WriteString(head)
 	for i, part := range parts {
 		if i > 0 {
-			pieces = append(pieces, separator)
+			joined.WriteString(separator)
 		}
-		pieces = append(pieces, part)
+		joined.WriteString(part)
 	}
-	return strings.Join(append(pieces, tail), "")
+	joined.WriteString(tail)
+	return joined.String()
 }
 
 // sameValue reports whether two values from the driver have the same storage class and content.

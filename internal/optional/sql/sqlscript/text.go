@@ -28,6 +28,9 @@ func text(s string) string {
 	if !utf8.ValidString(s) {
 		return fmt.Sprintf("CAST(X'%X' AS TEXT)", s)
 	}
+	if termtext.IsPrintableASCII(s) || !strings.ContainsFunc(s, termtext.IsControl) {
+		return sqltext.QuoteString(s)
+	}
 	escaped := frequentControls(s)
 	if len(escaped) == 0 {
 		return concatenation(s)
@@ -73,7 +76,7 @@ func escapeOf(r rune) string {
 	return fmt.Sprintf(`\u%04X`, r)
 }
 
-// concatenation returns an SQL expression for s with one term for each control character.
+// concatenation returns an SQL expression for s, which is not empty, with one term for each control character.
 func concatenation(s string) string {
 	var parts []string
 	for s != "" {
@@ -90,10 +93,7 @@ func concatenation(s string) string {
 		parts = append(parts, sqltext.QuoteString(s[:plain]))
 		s = s[plain:]
 	}
-	switch len(parts) {
-	case 0:
-		return "''"
-	case 1:
+	if len(parts) == 1 {
 		return parts[0]
 	}
 	return "(" + Join(parts, " || ") + ")"
