@@ -187,6 +187,9 @@ func (r *Record) Packed(yield func(no uint32, packed []byte) bool) {
 	}
 }
 
+// PackedSize returns the total size of the encoded pages, which form the end of the record.
+func (r *Record) PackedSize() int { return len(r.pages) }
+
 // pageBuffers pools decompression buffers, because recently used memory is faster than a fresh allocation.
 var pageBuffers = sync.Pool{New: func() any { return new([]byte) }}
 

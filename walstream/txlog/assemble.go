@@ -150,13 +150,18 @@ func (e *storedTxn) records(segs []*segment) iter.Seq2[rawRecord, error] {
 
 // readRecord reads one record into buf and verifies it.
 func readRecord(segs []*segment, p recordRef, buf []byte) (*walstream.Record, error) {
-	if p.at.Seg < segs[0].no || p.at.Seg-segs[0].no >= uint64(len(segs)) {
-		return nil, io.ErrUnexpectedEOF
-	}
-	if err := segs[p.at.Seg-segs[0].no].read(buf, p.at.Off); err != nil {
+	if err := readAt(segs, p.at, buf); err != nil {
 		return nil, err
 	}
 	return walstream.DecodeRecord(buf)
+}
+
+// readAt fills buf from a location in one of the given consecutive segments.
+func readAt(segs []*segment, at format.Location, buf []byte) error {
+	if at.Seg < segs[0].no || at.Seg-segs[0].no >= uint64(len(segs)) {
+		return io.ErrUnexpectedEOF
+	}
+	return segs[at.Seg-segs[0].no].read(buf, at.Off)
 }
 
 // pages iterates over the pages of the transaction, reading them from the log on demand.

@@ -34,7 +34,8 @@
 //   - The log is append-only. Discarding a database's newest transactions appends a void frame. Segments are
 //     deleted whole, oldest first. Apart from crash recovery, the only records ever truncated are those of an
 //     incomplete transaction at the very end.
-//   - A record's CRC is verified every time the record is read.
+//   - A record's CRC is verified every time the record is read. [Log.Merged] rereads single pages, each with a CRC
+//     of its own.
 //   - A failed write leaves the log unchanged. After a failed fsync, the log rejects writes until it is
 //     reopened, and Open rewrites everything that was not known to be durable. If the disk still lacks that data,
 //     Open copies the segment to a new file.

@@ -1,6 +1,7 @@
 package database
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,13 +136,18 @@ func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line
 // pullBy implements [Database.PullFrom]. It logs and applies another node's transactions, using the given
 // client.
 func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line state.Timeline, client *pull.Client,
-	query pull.Since) error {
+	query pull.Since) (err error) {
 	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
 	defer cancel()
-	buffer := new(pull.RecordBuffer)
+	buffer, backlog := new(pull.RecordBuffer), &catchUp{d: d, query: query}
+	// The batch's error takes precedence, because the caller must not try another source while the replica lags the log.
+	defer func() { err = cmp.Or(backlog.apply(ctx), err) }()
 	for pulled, err := range client.Since(ctx, query) {
 		if err == nil && !onTimeline(line, d.Name, pulled.Txn.Post) {
 			err = fmt.Errorf("pull %s: %w: it sent %s", d.Name, errOffTimeline, pulled.Txn.Post)
+		}
+		if err == nil {
+			err = backlog.prepare(ctx, pulled.Txn.Pre)
 		}
 		if err == nil {
 			err = d.receivePulled(ctx, authority, pulled, buffer)
@@ -191,6 +197,9 @@ func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch,
 	post, err := d.TXLog.AppendRecords(buffer.While(d.counted(pulled.Records())))
 	if err != nil {
 		return fmt.Errorf("log transaction %s: %w", txn.Post, err)
+	}
+	if d.HeldBack() {
+		return nil
 	}
 	if buffer.All {
 		logged := &walstream.Txn{Header: txn.Header, Pages: walstream.PagesOf(buffer.Decoded)}

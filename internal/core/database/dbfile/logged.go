@@ -93,6 +93,11 @@ func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	if d.HeldBack() {
 		return nil
 	}
+	return d.applyVisibly(ctx, txn)
+}
+
+// applyVisibly applies a logged transaction, and publishes the new position.
+func (d *Database) applyVisibly(ctx context.Context, txn *walstream.Txn) error {
 	d.content.Lock()
 	defer d.content.Unlock()
 	if err := d.applyLocked(ctx, txn.Pre, txn); err != nil {
