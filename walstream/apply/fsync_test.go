@@ -154,7 +154,7 @@ func TestEmergencyFenceFsyncsOrKeepsTheLock(t *testing.T) {
 			}
 			return err
 		}
-	}, "db-wal", "db-wal")
+	}, "db-wal")
 }
 
 func TestReleaseFsyncs(t *testing.T) {

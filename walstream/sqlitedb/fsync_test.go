@@ -58,7 +58,7 @@ func TestFsyncs(t *testing.T) {
 		t.Cleanup(func() { _ = f.Close() })
 		return func() error { return f.SetMark(t.Context(), sqlitefile.MarkFenced) }
 	}
-	check("wal", markFrozen, "db-wal", "db-wal", "db")
+	check("wal", markFrozen, "db-wal", "db")
 	check("delete", markFrozen, "db")
 }
 

@@ -76,3 +76,52 @@ func TestRestoredAndSyncedCommitsAreFsynced(t *testing.T) {
 		}, "wal")
 	}
 }
+
+// A new WAL's header needs its own fsync unless the first transaction has only one frame.
+func TestFsyncsOfANewWAL(t *testing.T) {
+	for name, c := range map[string]struct {
+		transactions []uint32 // the number of pages in each
+		sync         bool     // SyncWAL follows
+		want         []string
+	}{
+		"one page":               {[]uint32{1}, false, []string{"wal"}},
+		"one page, synced":       {[]uint32{1}, true, []string{"wal"}},
+		"two pages":              {[]uint32{2}, false, []string{"wal"}},
+		"two pages, synced":      {[]uint32{2}, true, []string{"wal", "wal"}},
+		"second commit, synced":  {[]uint32{1, 1}, true, []string{"wal", "wal"}},
+		"several writes, synced": {[]uint32{100}, true, []string{"wal", "wal"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			durabletest.CheckFsyncs(t, func(dir string) func() error {
+				f := openFiles(t, "4096", "PRAGMA wal_checkpoint(TRUNCATE)")
+				if err := os.Rename(f.wal.Name(), filepath.Join(dir, "wal")); err != nil {
+					t.Fatal(err)
+				}
+				w := sqlitefile.NewWriter(sqlitefile.Files{Main: f.main, Wal: f.wal, Shm: f.shm, Index: f.index, PageSize: 4096})
+				return func() error {
+					err := w.Acquire(t.Context())
+					for _, pages := range c.transactions {
+						if err == nil {
+							err = commitZeros(w, pages)
+						}
+					}
+					if err == nil && c.sync {
+						err = w.SyncWAL()
+					}
+					return errors.Join(err, w.Release())
+				}
+			}, c.want...)
+		})
+	}
+}
+
+// commitZeros commits the given number of empty pages after page 1.
+func commitZeros(w *sqlitefile.Writer, pages uint32) error {
+	for i := range pages {
+		if err := w.Page(2+i, make([]byte, 4096)); err != nil {
+			return err
+		}
+	}
+	_, err := w.Commit(1+pages, false)
+	return err
+}

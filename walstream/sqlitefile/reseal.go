@@ -98,7 +98,7 @@ func (w *Writer) reseal() (bool, error) {
 			return false, err
 		}
 	}
-	return true, w.SyncWAL()
+	return true, w.f.SyncWAL()
 }
 
 // firstUnsealed returns the first committed WAL frame whose header lacks its salts and checksum, or 0 if there

@@ -49,7 +49,7 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	if err := w.f.Index.restart(h); err != nil {
 		return false, err
 	}
-	w.hdr = h
+	w.hdr, w.synced = h, false
 	w.reset()
 	return true, w.truncateWAL(keep)
 }

@@ -76,6 +76,8 @@ type Writer struct {
 	// hdr is this Writer's copy of the wal-index header, which describes the last commit. No other writer can
 	// commit while this Writer holds the write lock.
 	hdr IndexHeader
+	// synced is set while the WAL consists of one frame that Commit has fsynced together with the WAL header.
+	synced bool
 
 	// State of the transaction in progress.
 	buf     []byte   // frames not yet written; the last has no checksum yet
@@ -149,7 +151,7 @@ func (w *Writer) begin() (err error) {
 	if err := w.f.Index.cleanup(h.MaxFrame); err != nil {
 		return err
 	}
-	w.held, w.hdr = true, h
+	w.held, w.hdr, w.synced = true, h, false
 	w.reset()
 	return nil
 }
@@ -270,7 +272,8 @@ func (w *Writer) Commit(pageCount uint32, sync bool) (IndexHeader, error) {
 	if err := w.flush(); err != nil {
 		return w.hdr, err
 	}
-	if sync {
+	onlyFrame := w.written == 1 // flush has not synced the WAL header
+	if sync || onlyFrame {
 		if err := w.SyncWAL(); err != nil {
 			return w.hdr, err
 		}
@@ -281,7 +284,7 @@ func (w *Writer) Commit(pageCount uint32, sync bool) (IndexHeader, error) {
 	if err := w.f.Index.publish(h); err != nil {
 		return w.hdr, err
 	}
-	w.hdr = h
+	w.hdr, w.synced = h, onlyFrame
 	w.reset()
 	return h, nil
 }
@@ -308,7 +311,12 @@ func (w *Writer) Abort() error {
 }
 
 // SyncWAL makes all committed transactions durable.
-func (w *Writer) SyncWAL() error { return w.f.SyncWAL() }
+func (w *Writer) SyncWAL() error {
+	if w.held && w.synced {
+		return nil
+	}
+	return w.f.SyncWAL()
+}
 
 // Release aborts any uncommitted transaction and releases the write lock.
 func (w *Writer) Release() error {
@@ -341,9 +349,20 @@ func (w *Writer) seal(pageCount uint32) {
 
 // flush writes the buffered frames to the -wal file and adds them to the wal-index hash table. All of them must
 // already have their checksums.
+//
+// A new WAL header must be on disk before the previous WAL's later frames are overwritten. Otherwise recovery could
+// replay only the start of that WAL. The first frame alone needs no such order: if either it or the header has changed,
+// recovery accepts no old frame. A transaction of one page, such as the fence mark, therefore takes a single fsync,
+// which Commit makes.
 func (w *Writer) flush() error {
 	if len(w.pages) == 0 {
 		return nil
+	}
+	w.synced = false
+	if onlyFrame := w.committing && len(w.pages) == 1; w.written == 0 && !onlyFrame {
+		if err := w.SyncWAL(); err != nil {
+			return err
+		}
 	}
 	// Grow the index first, so that a full disk is detected before a commit frame is written.
 	if err := w.f.Index.grow(w.next() - 1); err != nil {
@@ -363,8 +382,7 @@ func (w *Writer) flush() error {
 	return nil
 }
 
-// startWAL writes and syncs a new WAL header before the first frame is written. A frame that reached the
-// disk before its header could be mistaken for part of the previous WAL.
+// startWAL writes a new WAL header before the first frame is written; see flush for its fsync.
 func (w *Writer) startWAL() error {
 	h := WALHeader{BigEndian: NativeBigEndian(), PageSize: w.f.PageSize}
 	var old [WALHeaderSize]byte
@@ -379,9 +397,6 @@ func (w *Writer) startWAL() error {
 	b, c := h.Append(old[:0])
 	if _, err := w.f.Wal.WriteAt(b, 0); err != nil {
 		return fmt.Errorf("write WAL header: %w", err)
-	}
-	if err := w.SyncWAL(); err != nil {
-		return err
 	}
 	// Update only our copy of the wal-index header. Readers must see an empty WAL until the first commit.
 	w.hdr.Salt, w.hdr.BigEndian, w.hdr.PageSize, w.hdr.Cksum = h.Salt, h.BigEndian, h.PageSize, c
