@@ -3,11 +3,13 @@ package capture_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -158,5 +160,35 @@ func commitPage(t *testing.T, w *fixture, no uint32, page []byte, pageCount uint
 	}
 	if err := wr.Release(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The spot check of a fenced database needs no SQLite connection, unless another program has modified the file.
+func TestBelowFenced(t *testing.T) {
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
+	if err := w.stop(); err != nil {
+		t.Fatal(err)
+	}
+	writeMark(t, w, sqlitefile.MarkFenced)
+	if _, err := w.db.Touched(); err != nil {
+		t.Fatal(err)
+	}
+	h, _ := w.db.Index().Header()
+	check := func() ([]uint32, error) { return capture.BelowFenced(t.Context(), w.db, h.MaxFrame, w.table, 16) }
+	fenced := testing.AllocsPerRun(3, func() { _, _ = check() })
+	connected := testing.AllocsPerRun(3, func() { _, _ = capture.Below(t.Context(), w.db, h.MaxFrame, w.table, 16) })
+	if fenced >= connected {
+		t.Errorf("%v allocations, and %v with a connection", fenced, connected)
+	}
+	w.table.Set(2, w.table.Get(3))
+	if wrong, err := check(); err != nil || !slices.Equal(wrong, []uint32{2}) {
+		t.Errorf("got pages %v and error %v, want page 2", wrong, err)
+	}
+	if err := w.db.Main().Truncate(0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := check(); !errors.Is(err, sqlitedb.ErrEmptied) {
+		t.Errorf("after a truncation: got %v", err)
 	}
 }

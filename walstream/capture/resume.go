@@ -218,6 +218,8 @@ func checkContinuity(db *sqlitedb.DB, p walstream.WALPosition, h sqlitefile.Inde
 //
 // If the location cannot be found in the WAL, the boolean result is false and all application commits in the
 // WAL are counted. That count may be too low, because a WAL restart may have discarded some.
+//
+// If the database is fenced, the caller must neither write to it nor unfence it during the call.
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.WALPosition,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
@@ -238,14 +240,11 @@ const readTries = 5
 
 func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.WALPosition,
 	table *pagesum.Table) (commits int, proven bool, err error) {
-	conn, err := db.Conn(ctx)
+	end, err := beginReadUnlessFenced(ctx, db)
 	if err != nil {
 		return 0, false, err
 	}
-	defer func() { err = errors.Join(err, conn.Close()) }()
-	if err := conn.BeginRead(); err != nil {
-		return 0, false, err
-	}
+	defer func() { err = errors.Join(err, end()) }()
 	h, err := db.Header(ctx)
 	if err != nil {
 		return 0, false, err

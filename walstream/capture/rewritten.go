@@ -48,25 +48,35 @@ const maxMismatches = 4096
 // The table argument must hold the expected page checksums as of the commit that ends at the given WAL frame.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	sampleSize uint32) (mismatched []uint32, err error) {
-	conn, err := db.Conn(ctx)
+	return comparison{db, table, frame}.spotCheck(ctx, sampleSize, beginRead)
+}
+
+// BelowFenced is like [Below], but much cheaper for a fenced database that no other program has modified. The caller must
+// neither write to the database nor unfence it during the call.
+func BelowFenced(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
+	sampleSize uint32) (mismatched []uint32, err error) {
+	return comparison{db, table, frame}.spotCheck(ctx, sampleSize, beginReadUnlessFenced)
+}
+
+// spotCheck calls sample within the read transaction that begin starts.
+func (s comparison) spotCheck(ctx context.Context, sampleSize uint32,
+	begin func(context.Context, *sqlitedb.DB) (end func() error, err error)) (mismatched []uint32, err error) {
+	end, err := begin(ctx, s.db)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
-		if cerr := conn.Close(); err == nil {
+		if cerr := end(); err == nil {
 			err = cerr
 		}
 	}()
-	if err := conn.BeginRead(); err != nil {
-		return nil, err
-	}
-	h, err := db.Header(ctx)
+	h, err := s.db.Header(ctx)
 	if err != nil {
 		return nil, err
 	}
-	mismatched, err = comparison{db, table, frame}.sample(ctx, h, sampleSize, make([]byte, db.PageSize()))
+	mismatched, err = s.sample(ctx, h, sampleSize, make([]byte, s.db.PageSize()))
 	if err != nil {
-		return nil, fmt.Errorf("check whether %s was overwritten: %w", db.Path(), err)
+		return nil, fmt.Errorf("check whether %s was overwritten: %w", s.db.Path(), err)
 	}
 	return mismatched, nil
 }

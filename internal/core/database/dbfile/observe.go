@@ -162,7 +162,7 @@ func (d *Database) observeWritten(ctx context.Context, s *observation, record ap
 	if proven && !s.Tampered {
 		var wrong []uint32
 		if table != nil {
-			if wrong, err = capture.Below(ctx, d.File, place.Frame, table, samplePages); err != nil {
+			if wrong, err = capture.BelowFenced(ctx, d.File, place.Frame, table, samplePages); err != nil {
 				return err
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/capture"
 )
 
 // CheckSeeded performs the spot check that a newly created replica needs once. Otherwise the next change of primary
@@ -16,7 +17,11 @@ func (d *Database) CheckSeeded(ctx context.Context) error {
 	if !d.IsOpen() || d.replica.Doubt() != apply.DoubtSome || d.replica.Applied() != last || d.inspect.tableAt(last) == nil {
 		return nil
 	}
-	wrong, err := d.inspect.mismatchedPages(ctx, samplePages)
+	end, err := d.WALEnd(ctx)
+	var wrong []uint32
+	if err == nil {
+		wrong, err = capture.BelowFenced(ctx, d.File, end.Frame, d.Table, samplePages)
+	}
 	if err != nil {
 		return fmt.Errorf("check the new replica %s: %w", d.Path, err)
 	}
