@@ -7,7 +7,17 @@ func Apart(do func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		growStack(0)
 		do()
 	}()
 	<-done
+}
+
+// growStack enlarges the caller's stack to the size that a deep call needs. The runtime otherwise doubles it several
+// times during that call, and must adjust every frame each time.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [12 << 10]byte
+	return frame[i]
 }
