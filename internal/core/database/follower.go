@@ -53,6 +53,8 @@ type Upstream struct {
 	// Restores, if not nil, limits how many replicas are created from the archive concurrently. Copies from other nodes
 	// have their own limit, so that a store that hangs does not delay them.
 	Restores dbfile.Limiter
+	// SmallRestores, if not nil, replaces Restores once the archive is known to have only little data of a database.
+	SmallRestores dbfile.Limiter
 	// Seeds, if not nil, queues the new replicas that are not known to be in the archive.
 	Seeds dbfile.Limiter
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.

@@ -117,7 +117,7 @@ func (f *Follower) seedFromArchive(ctx context.Context, lastResort bool) error {
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer func() { done() }()
 	if !lastResort && f.Upstream.archiveFailing() {
 		return errors.New("the archive has just failed for another database")
 	}
@@ -135,6 +135,14 @@ func (f *Follower) seedFromArchive(ctx context.Context, lastResort bool) error {
 	}
 	if err := f.Database.checkSource(f.Upstream.timeline(), p.Position); err != nil {
 		return fmt.Errorf("restore %s from the archive: %w", f.Database.Name, err)
+	}
+	if smallRestore(p) {
+		smallDone, err := f.Upstream.SmallRestores.Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		done()
+		done = smallDone
 	}
 	f.Database.Logger.Info("seeding from the archive", "database", f.Database.Name, "path", f.Database.Path,
 		"position", p.Position, "point_time", p.Time, "bytes", p.Plan.Bytes())

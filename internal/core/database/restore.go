@@ -24,11 +24,14 @@ import (
 
 // RestoreFromArchive creates a read-only replica from a restore point in the archive, and starts a new
 // transaction log at that position. The replica must not exist yet. An interrupted restore can resume without
-// repeating its downloads, if the data directory has ample room for them.
+// repeating its downloads, if they are large and the data directory has ample room for them.
 //
 // The authority parameter is the current primary's epoch. The restore fails if this node has since taken part
 // in electing a newer primary.
 func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
+	if smallRestore(p) {
+		return d.restoreOnce(ctx, authority, p, nil)
+	}
 	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
 		return err
@@ -51,6 +54,10 @@ func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.E
 	}
 	return spooled.Remove()
 }
+
+// smallRestore reports whether a restore downloads so little that creating the replica's files takes most of its time.
+// Caching such downloads costs more than repeating them.
+func smallRestore(p *restore.Point) bool { return p.Plan.Bytes() <= 256<<10 }
 
 // cacheRoom is the free space, in multiples of a restore's downloads, from which they are cached. The objects are
 // compressed, and the replica may share the disk.
