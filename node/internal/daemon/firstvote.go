@@ -3,12 +3,14 @@ package daemon
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/internal/core/health"
 	"github.com/lsnode/lsnode/internal/sys/backoff"
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -20,7 +22,7 @@ const (
 	// votePollInterval is the longest time between two checks of a node that may be about to become a voter.
 	votePollInterval = 200 * time.Millisecond
 	// undecidedPatience limits the wait of a node that serves its databases while its vote is undecided. If no follower
-	// keeps up, none gets a vote.
+	// keeps up, none gets a vote. Neither does a node with a failed tenant, which may need an operator.
 	undecidedPatience = 10 * time.Second
 )
 
@@ -53,12 +55,16 @@ func (v *firstVote) check() error {
 
 // await ends the wait if the primary reports that no vote is due. It asks only while the node is otherwise ready, because
 // other hosts may join during a long copy. It returns when the wait is over or ctx is done.
-func (v *firstVote) await(ctx context.Context, otherwiseReady func() bool) {
+func (v *firstVote) await(ctx context.Context, observe func() (otherwiseReady, tenantFails bool)) {
 	decided := time.Now() // the last check that did not find the vote undecided
 	for retry := (backoff.Backoff{Min: 10 * time.Millisecond, Max: votePollInterval}); v.check() != nil && retry.Wait(ctx); {
 		var prospect cluster.Prospect
-		if otherwiseReady() {
+		otherwiseReady, tenantFails := observe()
+		if otherwiseReady {
 			prospect = v.query(ctx)
+		}
+		if prospect == cluster.VoteDue && tenantFails { // one tenant must not keep the node from serving the others
+			prospect = cluster.VoteUndecided
 		}
 		if prospect != cluster.VoteUndecided {
 			decided = time.Now()
@@ -86,7 +92,10 @@ func (n *Node) handleProspect(_ context.Context, from string, _ member.Empty) (c
 
 // awaitVote runs [firstVote.await] for this node.
 func (r *readiness) awaitVote(ctx context.Context) {
-	r.vote.await(ctx, func() bool { return readyOrUnmade(r.ready(r.conditions())) })
+	r.vote.await(ctx, func() (otherwiseReady, tenantFails bool) {
+		all, notCreated := r.conditions()
+		return readyOrUnmade(r.ready(all, notCreated)), slices.ContainsFunc(all, func(c health.Condition) bool { return c.Tenant && c.Failed })
+	})
 }
 
 // readyOrUnmade reports whether a result of [readiness.Ready] names no obstacle but databases that the application has yet

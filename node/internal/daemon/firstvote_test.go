@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -92,6 +93,17 @@ func TestNodeThatIsNotDueToVoteIsReady(t *testing.T) {
 	virtualtest.RunSub(t, "as a read replica or a spare witness", func(t *testing.T) {
 		l, _ := startLife(t, Config{}, Config{})
 		l.awaitReady(l.addHost(Config{Nonvoter: true}), l.addHost(Config{Witness: true}))
+	})
+	virtualtest.RunSub(t, "if it refuses one tenant", func(t *testing.T) {
+		l, hosts := startLife(t, Config{})
+		l.createDatabase(hosts[0], "shop")
+		l.await("the tenant", func() bool { return hosts[0].node().cluster.State().IsRegistered("shop") })
+		third := l.prepareHost(Config{})
+		testenv.Must(t, os.Mkdir(third.path("shop"), 0o755))
+		third.start()
+		if !l.catch(2*undecidedPatience, func() bool { return isReady(third) }) || !hosts[0].node().cluster.SoleVoter() {
+			l.fail("%s is ready: %t, with the voters %v", third, isReady(third), hosts[0].node().cluster.Voters())
+		}
 	})
 	virtualtest.RunSub(t, "if the archive cannot vote", func(t *testing.T) {
 		l := newLife(t, time.Millisecond)

@@ -163,6 +163,13 @@ func (l *life) useArchive(votes bool) {
 
 // addHost starts a host with the role settings of flags. The first host creates the database app.
 func (l *life) addHost(flags Config) *lifeHost {
+	h := l.prepareHost(flags)
+	h.start()
+	return h
+}
+
+// prepareHost is like addHost, but does not start the node.
+func (l *life) prepareHost(flags Config) *lifeHost {
 	number := len(l.hosts) + 1
 	h := &lifeHost{life: l, cfg: l.base, ip: fmt.Sprint("127.0.1.", number), dir: filepath.Join(l.dir, fmt.Sprint(number))}
 	h.disk = mountDisk(l.t, h.dir)
@@ -184,7 +191,6 @@ func (l *life) addHost(flags Config) *lifeHost {
 	if l.hosts = append(l.hosts, h); number == 1 {
 		l.createDatabase(h, "app")
 	}
-	h.start()
 	return h
 }
 
