@@ -44,7 +44,7 @@ type Refresher interface {
 // name of this node. It returns nil if no host that responds runs an application.
 //
 // If any host is deploying, it restarts nothing, because it would make that deploy fail on the next host. It stops at the first
-// process that does not become healthy, so that the other hosts keep serving.
+// process that does not become healthy in time, so that the other hosts keep serving.
 func AfterRollback(ctx context.Context, c Refresher, self string, req Refresh) *api.RollbackRestart {
 	primary, epoch := c.Primary()
 	hosts, _ := selectHosts(c.Hosts(), primary, "") // only a named host can be missing
@@ -70,9 +70,13 @@ func AfterRollback(ctx context.Context, c Refresher, self string, req Refresh) *
 	for i, h := range found.running {
 		call, cancel := context.WithTimeout(ctx, RefreshTimeout+stopAllowance)
 		done, err := c.Refresh(call, h.ID, req)
+		timedOut := err != nil && call.Err() != nil
 		cancel()
 		switch {
 		case err != nil && h.Ephemeral:
+		case timedOut: // unlike a host that was skipped, this one may have stopped its application
+			result.Error = h.Name + ": timed out before the restart was confirmed; run lsnode status" + notRestarted(found.running[i+1:])
+			return result
 		case err != nil:
 			result.Warnings = append(result.Warnings, stillRuns(h, err.Error()))
 		case done.Error != "":

@@ -4,16 +4,18 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // refreshingCluster is a fakeCluster that serves [Refresh].
 type refreshingCluster struct {
 	*fakeCluster
 	busy     string // a host that is deploying
+	hangs    string // a host whose restart does not end
 	outcomes map[string]Refreshed
 }
 
-func (c refreshingCluster) Refresh(_ context.Context, node string, req Refresh) (Refreshed, error) {
+func (c refreshingCluster) Refresh(ctx context.Context, node string, req Refresh) (Refreshed, error) {
 	switch {
 	case node == c.starting:
 		return Refreshed{}, ErrStarting
@@ -21,6 +23,10 @@ func (c refreshingCluster) Refresh(_ context.Context, node string, req Refresh) 
 		return Refreshed{Runs: !strings.Contains(c.bare, node), Busy: node == c.busy}, nil
 	}
 	c.restarted += node
+	if node == c.hangs {
+		<-ctx.Done()
+		return Refreshed{}, ctx.Err()
+	}
 	if outcome, ok := c.outcomes[node]; ok {
 		return outcome, nil
 	}
@@ -61,4 +67,15 @@ func TestRestartAfterRollback(t *testing.T) {
 	if got := AfterRollback(t.Context(), refreshingCluster{fakeCluster: &fakeCluster{bare: "abc"}}, "b", Refresh{}); got != nil {
 		t.Errorf("without an application, AfterRollback() = %+v, want nil", got)
 	}
+}
+
+// The host has stopped its application, so the site may be down there, and must stay up on the other hosts.
+func TestRestartAfterRollbackFailsIfItTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := refreshingCluster{fakeCluster: new(fakeCluster), hangs: "a"}
+		got := AfterRollback(t.Context(), c, "b", Refresh{})
+		if c.restarted != "ba" || !strings.HasPrefix(got.Error, "a: timed out") || !strings.HasSuffix(got.Error, "not restarted: c") {
+			t.Errorf("requested restarts on %q, and returned %+v", c.restarted, got)
+		}
+	})
 }
