@@ -133,7 +133,9 @@ func (a *Archiver) watchSource(ctx context.Context, f *ltxstream.File, observe f
 			waits = 0
 		}
 		free, known := space.Free(a.cfg.Dir)
-		if !known {
+		if known {
+			free += f.PrefixSize() // the staged file replaces the prefix
+		} else {
 			free = math.MaxInt64
 		}
 		switch chooseRelief(strained, waits > 2, f.Size(), free) {

@@ -106,6 +106,16 @@ func (f *File) Staged() bool {
 	return f.staged != nil
 }
 
+// PrefixSize returns the number of bytes that a file which is not staged keeps on disk. [File.Stage] releases them.
+func (f *File) PrefixSize() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.prefix == nil {
+		return 0
+	}
+	return f.prefix.Size()
+}
+
 // Err returns the last error with which the source has failed a call of ReadAt.
 func (f *File) Err() error {
 	f.mu.Lock()
