@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -36,21 +38,23 @@ func (p *hotPair) pullAll(ctx context.Context) error {
 	return p.s.d.PullFrom(ctx, 1, timelineOf(), p.follower(false).Upstream.Dial("n2"), query)
 }
 
+// loggedSince returns the number of transactions that follow a position in the node's log.
+func (s *testNode) loggedSince(start walstream.Position) (count int) {
+	for _, err := range s.d.TXLog.Since("app", start) {
+		testenv.Must(s.t, err)
+		count++
+	}
+	return count
+}
+
 func TestLongBacklogIsLoggedWholeAndAppliedInBatches(t *testing.T) {
 	t.Parallel()
 	p, _ := longBacklog(t)
 	start, before := p.s.d.TXLog.Last("app"), p.s.counted()
 	p.run(p.follower(false))
 	p.converge(1 << 40)
-	logged := func(n *testNode) (count int) {
-		for _, err := range n.d.TXLog.Since("app", start) {
-			testenv.Must(t, err)
-			count++
-		}
-		return count
-	}
-	after, want := p.s.counted(), logged(p.primary)
-	if got := logged(p.s); got != want || after.applied-before.applied != minBacklog+batched {
+	after, want := p.s.counted(), p.primary.loggedSince(start)
+	if got := p.s.loggedSince(start); got != want || after.applied-before.applied != minBacklog+batched {
 		t.Errorf("logged %d of %d transactions, and applied %d commits", got, want, after.applied-before.applied)
 	}
 	if steps := after.steps - before.steps; steps >= want {
@@ -93,5 +97,46 @@ func TestBatchWithWrongChecksumStaysInvisible(t *testing.T) {
 	}
 	if dbtest.SQLite(t, p.s.path, query) != before {
 		t.Error("the replica's rows have changed")
+	}
+}
+
+func TestBatchesNeedFreeSpaceOnBothDisks(t *testing.T) {
+	t.Parallel()
+	const ample, scarce = 2<<30 + 16<<20, 2<<30 - 16<<20
+	primary, _, app, _ := followed(t)
+	cases := []struct {
+		databaseDisk, dataDisk int64
+		wantBatches            bool
+		follower               *testNode
+	}{
+		{databaseDisk: ample, dataDisk: ample, wantBatches: true},
+		{databaseDisk: scarce, dataDisk: ample},
+		{databaseDisk: ample, dataDisk: scarce},
+	}
+	start := primary.d.TXLog.Last("app")
+	for i, c := range cases {
+		dir, path := testenv.Tmpfs(t, t.TempDir(), c.dataDisk), filepath.Join(testenv.Tmpfs(t, t.TempDir(), c.databaseDisk), "app.db")
+		s := &testNode{t: t, dir: dir, path: path}
+		s.open()
+		t.Cleanup(s.close)
+		s.following(primary, 1, timelineOf(), func(*Follower) {
+			s.until("stream", func() bool { return s.status().State == api.StateStreaming })
+		})
+		cases[i].follower = s
+	}
+	app.Run("PRAGMA synchronous=OFF; CREATE TABLE n AS SELECT 0 AS v;" + strings.Repeat("UPDATE n SET v = v + 1;", minBacklog-1))
+	primary.reach(start.TXID + minBacklog)
+	for i := range walstream.TXID(batched) {
+		app.Insert(4 + int(i))
+		primary.reach(start.TXID + minBacklog + i + 1)
+	}
+	transactions := primary.loggedSince(start)
+	for _, c := range cases {
+		s, before := c.follower, c.follower.counted().steps
+		testenv.Must(t, s.d.PullFrom(t.Context(), 1, timelineOf(), primary.dial(), pull.Since{Database: "app", After: start}))
+		s.awaitVisible(primary.d.TXLog.Last("app"))
+		if steps := s.counted().steps - before; (steps < transactions) != c.wantBatches {
+			t.Errorf("disks of %d and %d MiB: applied %d transactions in %d steps", c.databaseDisk>>20, c.dataDisk>>20, transactions, steps)
+		}
 	}
 }
