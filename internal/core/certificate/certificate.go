@@ -221,7 +221,7 @@ func ReadPool(path, flag string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
 	}
-	body, err := textfile.Read(path, maxFileSize)
+	body, err := textfile.ReadUnchecked(path, maxFileSize)
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w; check %s", err, flag)
 	}

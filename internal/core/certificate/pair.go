@@ -25,11 +25,11 @@ func ContainsPEM(paths ...string) bool {
 func readPair(files Files) (*tls.Certificate, error) {
 	protocol := files.protocol()
 	flags := "--" + strings.ToLower(protocol)
-	cert, err := textfile.Read(files.Cert, maxFileSize)
+	cert, err := textfile.ReadUnchecked(files.Cert, maxFileSize)
 	if err != nil {
 		return nil, fmt.Errorf("read %s certificate: %w; check %s-cert", protocol, err, flags)
 	}
-	key, err := textfile.Read(files.Key, maxFileSize)
+	key, err := textfile.ReadUnchecked(files.Key, maxFileSize)
 	if err != nil {
 		return nil, fmt.Errorf("read key of %s certificate %s: %w; check %s-key", protocol, files.Cert, err, flags)
 	}

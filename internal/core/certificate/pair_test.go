@@ -47,6 +47,21 @@ func TestChainIsServedWholeOrRejected(t *testing.T) {
 	}
 }
 
+// "openssl pkcs12" writes a certificate's name in Latin-1, and some exports end with a zero byte.
+func TestBytesOutsideOfPEMBlocksAreIgnored(t *testing.T) {
+	files := proxyFiles(t)
+	testenv.Must(t, testcert.Write(testcert.New("site.test"), files.Cert, files.Key))
+	for _, path := range []string{files.Cert, files.Key} {
+		blocks, err := os.ReadFile(path)
+		testenv.Must(t, err)
+		testenv.Must(t, os.WriteFile(path, fmt.Appendf(nil, "Bag Attributes\n    friendlyName: M\xfcller\n%s\x00", blocks), 0o600))
+	}
+	files.ClientCA = files.Cert
+	if _, err := Open(files, nil, nil, slog.New(slog.DiscardHandler)); err != nil {
+		t.Error(err)
+	}
+}
+
 // Like chmod or chown, the test makes the key usable without changing its time, size or inode.
 func TestFailedReloadIsRepeated(t *testing.T) {
 	files, renewed := proxyFiles(t), testcert.New("renewed.test")

@@ -21,17 +21,36 @@ import (
 
 // Read is like [ReadAll] for the file at path.
 func Read(path string, limit int) (string, error) {
+	text, err := ReadUnchecked(path, limit)
+	if err != nil {
+		return "", err
+	}
+	return checked(text, path)
+}
+
+// ReadUnchecked is like [Read], but accepts invalid UTF-8 and zero bytes. It is for formats such as PEM, whose parser skips
+// arbitrary text.
+func ReadUnchecked(path string, limit int) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	return ReadAll(f, path, limit)
+	return decode(f, path, limit)
 }
 
 // ReadAll returns the text in r as UTF-8, without a byte order mark. It rejects more than limit bytes, invalid text
 // and zero bytes. Errors refer to the input by the given name.
 func ReadAll(r io.Reader, name string, limit int) (string, error) {
+	text, err := decode(r, name, limit)
+	if err != nil {
+		return "", err
+	}
+	return checked(text, name)
+}
+
+// decode reads at most limit bytes, removes a byte order mark, and converts UTF-16 to UTF-8.
+func decode(r io.Reader, name string, limit int) (string, error) {
 	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if err != nil {
 		return "", err
@@ -43,6 +62,11 @@ func ReadAll(r io.Reader, name string, limit int) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)
 	}
+	return text, nil
+}
+
+// checked returns text, or an error that names its first line with invalid UTF-8 or a zero byte.
+func checked(text, name string) (string, error) {
 	number := 0
 	for line := range strings.Lines(text) {
 		number++
