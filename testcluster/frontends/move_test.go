@@ -4,6 +4,7 @@ package frontends
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -15,7 +16,7 @@ import (
 )
 
 // A site whose web server redirects port 80, and passes everything on port 443 to the proxy, follows the steps of address.md.
-// The cluster has its certificate before the web server stops.
+// The cluster has its certificate before the web server stops, and leaves port 443 to that server until the proxy has port 80.
 func TestMoveFromAWebServer(t *testing.T) {
 	network := enterCertifiedNetwork(t, "nginx", "caddy")
 	if network == nil {
@@ -32,7 +33,14 @@ func TestMoveFromAWebServer(t *testing.T) {
 			moveProxy(n, "8081")
 			s.start(n)
 			s.await(n, "a certificate", func(st api.Status) bool { return st.HTTPS != nil && !st.HTTPS.Names[0].NotAfter.IsZero() })
-			s.awaitProblem(n, ":443")
+		})
+		t.Run("the web server restarts", func(t *testing.T) {
+			s.await(n, "the notice about port 80", func(st api.Status) bool { return findHTTPS(st.Notices, "port 80") != nil })
+			s.await(n, "no problem", func(st api.Status) bool { return findHTTPS(st.Problems, "") == nil })
+			time.Sleep(time.Second) // a proxy that waits for port 443 would take it meanwhile
+			free, err := net.Listen("tcp", address+":443")
+			testenv.Must(t, err)
+			free.Close()
 		})
 		testenv.Must(t, n.Terminate(stopTimeout))
 		moveProxy(n, "80")

@@ -60,8 +60,13 @@ func (f *Findings) httpsOnHost(port proxy.PortState, file *api.Certificate, now 
 }
 
 // certificates records the findings about the cluster's certificates.
-func (f *Findings) certificates(site *certs.Site) {
-	for _, one := range site.Findings() {
+func (f *Findings) certificates(p *Proxies) {
+	if p.isBehindWebServer() && p.Site.Certificate("") != nil {
+		f.notice("move the proxy to port 80, unless a web server in front of it serves HTTPS",
+			"%s does not serve the cluster's certificate, because its proxy listens on %s instead of port 80",
+			f.node, p.Config.Proxies[0].Listen).Code = api.CodeHTTPS
+	}
+	for _, one := range p.Site.Findings() {
 		record := f.problem
 		if one.Notice {
 			record = f.notice

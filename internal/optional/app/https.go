@@ -32,12 +32,28 @@ func (c ownCertificate) ServeChallenge(w http.ResponseWriter, r *http.Request) b
 	return c.cluster.ServeChallenge(w, r)
 }
 
+// challengesOnly withholds the cluster's certificates from a proxy behind a web server. That proxy would otherwise take port
+// 443 while the web server restarts, keep it from starting, and serve visitors without its access rules.
+type challengesOnly struct{ proxy.Certificates }
+
+// Certificate implements [proxy.Certificates].
+func (challengesOnly) Certificate(string) *tls.Certificate { return nil }
+
+// isBehindWebServer reports whether this host's first proxy leaves port 443 to another program.
+func (p *Proxies) isBehindWebServer() bool {
+	c := p.Config
+	return len(c.Proxies) > 0 && c.HTTPSCert == "" && !proxy.IsOnPort80(c.Proxies[0].Listen)
+}
+
 // newProxy returns a proxy with the given configuration, to which it adds the certificates if that is the first proxy.
 func (p *Proxies) newProxy(cfg proxy.Config) (*proxy.Proxy, error) {
 	if cfg.Number > 0 {
 		return proxy.New(cfg), nil
 	}
 	cfg.Certificates = p.Site
+	if p.isBehindWebServer() {
+		cfg.Certificates = challengesOnly{p.Site}
+	}
 	if c := p.Config; c.HTTPSCert != "" {
 		files, err := certificate.Open(certificate.Files{Cert: c.HTTPSCert, Key: c.HTTPSKey, Proxy: true}, nil, nil, p.Shared.Logger)
 		if err != nil {

@@ -43,6 +43,10 @@ func HTTPSAddress(listen string) string {
 	return net.JoinHostPort(host, "443")
 }
 
+// IsOnPort80 reports whether a proxy listens on the standard port for plain HTTP. A proxy on another port is normally behind a
+// web server, which needs port 443 itself.
+func IsOnPort80(listen string) bool { return strings.HasSuffix(listen, ":80") }
+
 // HTTPSPort returns the state of the port for HTTPS.
 func (p *Proxy) HTTPSPort() PortState {
 	if state := p.https.state.Load(); state != nil {

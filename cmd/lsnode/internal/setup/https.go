@@ -118,12 +118,18 @@ func (v view) reportRemovedHTTPSFlags() {
 }
 
 // checkHTTPSPort checks that the port for HTTPS is free, if the plan changes how this host serves it. The node waits for a taken
-// port, so that is only a warning, unless the plan enables HTTPS for a proxy on port 80. A proxy on another port is
-// behind a web server, which keeps both ports until the certificate exists.
+// port, so that is only a warning, unless the plan enables HTTPS for a proxy on port 80. A proxy on another port does not serve
+// the cluster's certificate, which is a warning too.
 func (v view) checkHTTPSPort(ctx context.Context, p servicePlan) error {
 	enables := slices.Contains(p.changed, "https") || slices.Contains(p.changed, "https-cert")
 	affected := enables || slices.Contains(p.changed, "proxy") || v.inherited
 	if !affected || !v.willServeHTTPS(p.config) {
+		return nil
+	}
+	plain := p.config.Proxies[0].Listen
+	if !proxy.IsOnPort80(plain) && v.settings.value("https-cert") == "" {
+		v.cli.Messagef("warning: this host does not serve the cluster's certificate while its proxy listens on %s; "+
+			"to replace a web server, wait for the certificate, and then move the proxy to port 80\n", plain)
 		return nil
 	}
 	var own listeners
@@ -136,19 +142,18 @@ func (v view) checkHTTPSPort(ctx context.Context, p servicePlan) error {
 			own = proxyListeners([]string{st.HTTPS.Listen})
 		}
 	}
-	plain := p.config.Proxies[0].Listen
 	address := proxy.HTTPSAddress(plain)
 	if !errors.Is(own.checkAvailable(address), syscall.EADDRINUSE) {
 		return nil
 	}
-	if enables && strings.HasSuffix(plain, ":80") {
+	if enables && proxy.IsOnPort80(plain) {
 		return fmt.Errorf("%s is in use by another process (see \"ss -ltnp\"), so this host cannot serve HTTPS; disable that process", address)
 	}
 	v.cli.Messagef("warning: %s is in use by another process (see \"ss -ltnp\"); lsnode serves HTTPS there once you stop it\n", address)
 	return nil
 }
 
-// willServeHTTPS reports whether the planned node opens the port for HTTPS, once it has a certificate.
+// willServeHTTPS reports whether the planned node has a proxy, and has or will get a certificate for it.
 func (v view) willServeHTTPS(cfg node.Config) bool {
 	cluster := v.clusterHTTPS()
 	effective := cluster

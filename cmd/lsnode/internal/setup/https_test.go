@@ -136,7 +136,7 @@ func TestSetupChecksThePortForHTTPS(t *testing.T) {
 		want                               []string
 	}{
 		"enabled on port 80":    {ip + ":80", "https", "a.test", "", []string{"cannot serve HTTPS"}},
-		"behind a web server":   {ip + ":8080", "https", "a.test", "", []string{"once you stop it", "<nil>"}},
+		"behind a web server":   {ip + ":8080", "https", "a.test", "", []string{"move the proxy to port 80", "!stop it", "<nil>"}},
 		"moved to port 80":      {ip + ":80", "proxy", "a.test", "", []string{"once you stop it", "<nil>"}},
 		"a deploy":              {ip + ":80", "exec", "a.test", "", []string{"!443"}},
 		"turned off":            {ip + ":80", "https", "off", "", []string{"!443"}},
