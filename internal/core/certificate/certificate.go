@@ -53,7 +53,7 @@ type Certificate struct {
 	pair      *tls.Certificate // guarded by mu, like the fields below
 	pool      *x509.CertPool
 	stamps    [3]stamp // metadata of the certificate, key and CA files at the last attempt to read them
-	failed    bool     // that attempt has failed
+	err       error    // why that attempt has failed, or nil
 	lastCheck time.Time
 }
 
@@ -93,9 +93,16 @@ func (c *Certificate) Reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stamps, c.lastCheck = c.stampsLocked(), time.Now()
-	err := c.readLocked()
-	c.failed = err != nil
-	return err
+	c.err = c.readLocked()
+	return c.err
+}
+
+// Err returns why the files cannot be loaded, or nil. It first reloads any changed files if a check is due.
+func (c *Certificate) Err() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reloadIfChangedLocked()
+	return c.err
 }
 
 // Pin returns the digest of the current certificate's public key.
@@ -168,11 +175,11 @@ func (c *Certificate) reloadIfChangedLocked() {
 	c.lastCheck = time.Now()
 	now := c.stampsLocked()
 	changed := !slices.EqualFunc(now[:], c.stamps[:], stamp.same)
-	if !changed && !c.failed {
+	if !changed && c.err == nil {
 		return
 	}
 	err := c.readLocked()
-	c.stamps, c.failed = now, err != nil
+	c.stamps, c.err = now, err
 	switch {
 	case err == nil:
 		c.log.Info("reloaded the "+c.files.protocol()+" certificate", "file", c.files.Cert, "expires", c.pair.Leaf.NotAfter)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/internal/core/certificate"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
 	"github.com/lsnode/lsnode/internal/optional/app/certs"
 	"github.com/lsnode/lsnode/internal/optional/proxy"
@@ -56,6 +57,17 @@ func (f *Findings) httpsOnHost(port proxy.PortState, file *api.Certificate, now 
 	if file != nil && file.NotAfter.Sub(now) < min(file.NotAfter.Sub(file.NotBefore)/4, ownCertificateWarning) {
 		f.problem("replace the files of --https-cert and --https-key; lsnode reloads them",
 			"the certificate %s on %s is valid only until %s", file.Name, f.node, file.NotAfter.UTC().Format(time.RFC3339)).Code = api.CodeHTTPS
+	}
+}
+
+// unusableFiles records a failed reload of --https-cert and --https-key. The argument may be nil.
+func (f *Findings) unusableFiles(files *certificate.Certificate) {
+	if files == nil {
+		return
+	}
+	if err := files.Err(); err != nil {
+		f.problem("correct the files before lsnode restarts there; it reloads them",
+			"%s serves its previous certificate, and would not start with the current files: %v", f.node, err).Code = api.CodeHTTPS
 	}
 }
 

@@ -88,9 +88,17 @@ func (p *Proxies) HTTPSCertificate() *tls.Certificate {
 // ReloadCertificate reads the files of --https-cert and --https-key again, if they are set. After an error the previous
 // certificate stays in use.
 func (p *Proxies) ReloadCertificate() error {
+	if files := p.certificateFiles(); files != nil {
+		return files.Reload()
+	}
+	return nil
+}
+
+// certificateFiles returns the certificate of --https-cert and --https-key, or nil if this host serves none.
+func (p *Proxies) certificateFiles() *certificate.Certificate {
 	if first := p.https.Load(); first != nil {
 		if own, ok := first.certificates.(ownCertificate); ok {
-			return own.files.Reload()
+			return own.files
 		}
 	}
 	return nil

@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
+	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster/testcert"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -63,6 +65,19 @@ func TestProxyServesAndReloadsTheOperatorsCertificate(t *testing.T) {
 		submit("with an invalid key", cert)
 		if _, err := follower.cfg.Prepare(); err == nil || !strings.Contains(err.Error(), "read HTTPS certificate "+certFile) {
 			t.Errorf("the check of the invalid key returned %v", err)
+		}
+		reportsFiles := func() bool {
+			return slices.ContainsFunc(follower.node.Load().proxies.Findings(nil).Problems, func(p api.Finding) bool {
+				return p.Code == api.CodeHTTPS && strings.Contains(p.Message, keyFile)
+			})
+		}
+		if !reportsFiles() {
+			t.Error("no problem reports the invalid key, with which the node would not start")
+		}
+
+		install()
+		if time.Sleep(time.Second); reportsFiles() {
+			t.Error("the problem outlasts the repair if no visitor connects")
 		}
 	})
 }
