@@ -56,7 +56,7 @@ func TestVotersWithoutAQuorumAfterARestartNameTheMissingOnes(t *testing.T) {
 					t.Errorf("the problems are %+v, although every running host responds", found)
 				}
 				l.repair()
-				l.awaitProblems()
+				l.checkHealthPasses() // a commit that only the crashed primary had may be in quarantine
 			})
 		})
 	}
