@@ -28,6 +28,7 @@ const (
 // A test is one top-level test function.
 type test struct {
 	binary, dir, name string
+	goFlags           string        // GOFLAGS, with which a binary that the test builds has the mutants too
 	duration          time.Duration // without a mutant
 	reaches           []string      // IDs of the mutants that would make a difference to it
 }
@@ -41,6 +42,11 @@ func (o *options) prepareTests(ctx context.Context, work, overlay string, mutate
 	if err != nil {
 		return nil, err
 	}
+	goFlags, err := output(ctx, "", "go", "env", "GOFLAGS")
+	if err != nil {
+		return nil, err
+	}
+	goFlags = strings.TrimSpace(goFlags) + " '-overlay=" + overlay + "'"
 	var tests []test
 	for i, p := range packages {
 		if len(p.TestGoFiles)+len(p.XTestGoFiles) == 0 {
@@ -55,7 +61,7 @@ func (o *options) prepareTests(ctx context.Context, work, overlay string, mutate
 			return nil, err
 		}
 		for _, name := range testName.FindAllString(names, -1) {
-			t := test{binary: binary, dir: p.Dir, name: name}
+			t := test{binary: binary, dir: p.Dir, name: name, goFlags: goFlags}
 			if err := o.trace(ctx, &t, filepath.Join(work, "trace")); err != nil {
 				return nil, err
 			}
@@ -115,7 +121,7 @@ func (o *options) runTest(ctx context.Context, t test, limit time.Duration, vari
 	defer cancel()
 	cmd := exec.CommandContext(ctx, t.binary, "-test.run=^"+t.name+"$", "-test.failfast", fmt.Sprint("-test.short=", o.short))
 	cmd.Dir, cmd.WaitDelay, cmd.SysProcAttr = t.dir, o.grace, &syscall.SysProcAttr{Setpgid: true}
-	cmd.Env = append(cmd.Environ(), "TMPDIR="+temp, variable)
+	cmd.Env = append(cmd.Environ(), "TMPDIR="+temp, "GOFLAGS="+t.goFlags, variable)
 	out, err := cmd.CombinedOutput()
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // fails if no process is left

@@ -84,6 +84,23 @@ func TestOnlyChangedLinesAreMutated(t *testing.T) {
 	wantReport(t, ".", nil, "1 caught, 0 timed out, 0 survived, 0 not reached")
 }
 
+func TestBinaryThatATestBuildsHasTheMutants(t *testing.T) {
+	enterSample(t)
+	if err := os.Mkdir("tool", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	write(t, "tool/main.go", `package main
+		import "os"
+		func main() { if len(os.Args) > 1 { os.Exit(1) } }`)
+	write(t, "tool/main_test.go", `package main
+		import ("os/exec"; "testing")
+		func TestRun(t *testing.T) { if exec.Command("go", "run", ".").Run() != nil { t.Fail() } }`)
+	wantReport(t, "./tool", errUnnoticed,
+		"tool/main.go:3:20: not reached: `len(os.Args) > 1` is always false",
+		"tool/main.go:3:39: not reached: `os.Exit(1)` is removed",
+		"2 caught, 0 timed out, 0 survived, 2 not reached")
+}
+
 func TestHangInUntrackedFileTimesOut(t *testing.T) {
 	enterSample(t)
 	write(t, "b.go", "package sample\nfunc finish(c chan int) { close(c) }")
