@@ -197,7 +197,7 @@ func TestStandbyThatLacksConfirmedWritesWaitsForThePrimary(t *testing.T) {
 	for name, happen := range map[string]func(*witnessShop){
 		"down":     func(s *witnessShop) { s.standby.crash(true); returns(s) },
 		"stopping": func(s *witnessShop) { s.standby.terminate(); returns(s) },
-		"stuck":    func(s *witnessShop) { s.confirmAlone(); s.first.crash(true) },
+		"stuck":    func(s *witnessShop) { s.confirmAlone(); s.pass(time.Second); s.first.crash(true) },
 		"isolated primary": func(s *witnessShop) {
 			s.confirmAlone()
 			s.isolate()

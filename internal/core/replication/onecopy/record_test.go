@@ -126,6 +126,38 @@ func TestRecordCoversEveryConfirmedCommitAndIsClearedInTheEnd(t *testing.T) {
 	})
 }
 
+func TestRecordStandsUntilAQuorumHasTheLastCommit(t *testing.T) {
+	commit := func(txid walstream.TXID) walstream.Position { return walstream.Position{Epoch: 1, TXID: txid} }
+	for name, c := range map[string]struct {
+		inherited bool
+		covered   []walstream.TXID
+	}{
+		"from an earlier term":            {inherited: true},
+		"with confirmations out of order": {covered: []walstream.TXID{2, 1}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{t: t, rand: rand.New(rand.NewPCG(0, 0)), state: state.New(), onQuorum: map[string]walstream.TXID{"a": 1}}
+			w.state.Primary = state.Primary{Node: "primary", Epoch: 1}
+			r := newRecord(c.inherited, positions{"a": commit(2)})
+			r.commit = func(_ context.Context, serial uint64, set bool) error { return w.apply(serial, set) }
+			r.stored = w.stored
+			go r.run(t.Context())
+			for _, txid := range c.covered {
+				testenv.Must(t, r.cover(t.Context(), "a", commit(txid)))
+			}
+			for _, want := range []int{0, 1} {
+				time.Sleep(time.Minute)
+				w.change(func() {
+					if w.clearings != want {
+						t.Errorf("%s: %d clearings while a quorum has commit %d, want %d", name, w.clearings, w.onQuorum["a"], want)
+					}
+					w.onQuorum["a"] = 2
+				})
+			}
+		})
+	}
+}
+
 func TestRequestStopsWaitingForACommandThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecord(false, nil)

@@ -94,6 +94,7 @@ func TestNextOrder(t *testing.T) {
 		"a rejected name waits":            {record: record("a b", "a", rejecting("b"), waitingUntil(time.Second), restIsDue), leading: "b"},
 		"the oldest rejection is retried":  {record: record("a b c", "a", rejecting("c", "b")), leading: "b c", want: "a c"},
 		"the only name is rejected":        {record: record("a", "a", rejecting("a")), age: 60 * day},
+		"the only name passes again":       {record: record("a", "a", rejecting("a")), leading: "a", age: 60 * day, want: "a"},
 		"a recovery orders nothing":        {record: record("a", "a", recovered), leading: "a"},
 		"a recovered copy does not renew":  {record: record("a", "a", recovered), age: 60 * day},
 		"a recovered cluster renews":       {record: record("a", "a", recovered), leading: "a", age: 60 * day, advised: day, want: "a"},
@@ -129,9 +130,11 @@ func TestOrdersOverTime(t *testing.T) {
 		leading string
 		want    string // the minute and the names of each order
 	}{
-		"success":      {respond: reject(), want: "0:abc"},
-		"crashes":      {want: "0:abc 1:abc 3:abc 7:abc 15:abc 31:abc 63:abc 123:abc"},
-		"rate limit":   {respond: func([]string) *failure { return &failure{retryAfter: 100 * time.Minute} }, want: "0:abc 100:abc"},
+		"success":    {respond: reject(), want: "0:abc"},
+		"crashes":    {want: "0:abc 1:abc 3:abc 7:abc 15:abc 31:abc 63:abc 123:abc"},
+		"rate limit": {respond: func([]string) *failure { return &failure{retryAfter: 100 * time.Minute} }, want: "0:abc 100:abc"},
+		"a rate limit for one name": {want: "0:abc 100:ac",
+			respond: func([]string) *failure { return &failure{rejected: []string{"b"}, retryAfter: 100 * time.Minute} }},
 		"a dead name":  {respond: reject("b"), leading: "a c", want: "0:abc 0.5:ac"},
 		"two dead":     {respond: reject("a", "b"), want: "0:abc 0.5:bc 2.5:c"},
 		"all are dead": {respond: reject("a", "b", "c"), want: "0:abc 0.5:bc 2.5:c"},

@@ -28,10 +28,11 @@ import (
 
 // localCluster applies commands to a state in memory.
 type localCluster struct {
-	changed notify.Notifier
-	mu      sync.Mutex
-	state   *state.State
-	tooOld  error
+	changed  notify.Notifier
+	mu       sync.Mutex
+	state    *state.State
+	tooOld   error
+	noQuorum error // if set, no command takes effect
 }
 
 func (c *localCluster) ID() string                                      { return "cluster" }
@@ -45,6 +46,9 @@ func (c *localCluster) State() *state.State {
 }
 
 func (c *localCluster) Propose(_ context.Context, command state.Command) error {
+	if c.noQuorum != nil {
+		return c.noQuorum
+	}
 	entry, err := command.Encode()
 	if err != nil {
 		return err
@@ -168,6 +172,21 @@ func TestCopyIsReplacedOnlyByANewerRecord(t *testing.T) {
 			t.Errorf("%s: isBehind = %t, want %t", name, got, c.want)
 		}
 	}
+}
+
+// Without a quorum, a starting host's state stays at its last snapshot.
+func TestHostStartsWithItsCopyUnlessThatIsAnotherClusters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for cluster, want := range map[string]string{"cluster": "copied", "other": "snapshot"} {
+			dir, copied := t.TempDir(), record("copied", "", func(h *state.HTTPS) { h.Revision = 5 })
+			testenv.Must(t, (&hostCopy{Version: fileVersion, Cluster: cluster, Record: copied}).write(dir))
+			s := (&localCluster{state: &state.State{HTTPS: record("snapshot", "")}}).site(dir, Flags{}, false)
+			runBriefly(t, s)
+			if got := s.Status(time.Now()).Names[0].Name; got != want {
+				t.Errorf("with the copy of %q, the name is %s, want %s", cluster, got, want)
+			}
+		}
+	})
 }
 
 func TestDamagedCopyIsReplaced(t *testing.T) {
