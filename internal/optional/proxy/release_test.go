@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -118,6 +119,18 @@ func TestMigrationHoldsWritesButNotReads(t *testing.T) {
 	holds.Store(false)
 	for _, response := range []<-chan testResponse{local, login, forwarded} {
 		(<-response).want(t, 200, "next")
+	}
+}
+
+// The migration and the switch both happen after the write has chosen its release, so it never sees the hold.
+func TestWriteThatMissesAWholeMigrationGoesToTheNextRelease(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, counter)
+	n := w.node("n1")
+	next := startRelease(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "next") })
+	n.proxy.cfg.Supervisor.HoldsWrites = sync.OnceValue(func() bool { n.proxy.Switch(next); return false })
+	w.client().do("n1", "POST", "/", "").want(t, 200, "next")
+	if n.requests() != 0 {
+		t.Error("the previous release has received the write")
 	}
 }
 

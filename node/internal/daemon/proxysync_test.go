@@ -290,7 +290,10 @@ func TestReadSucceedsIfItsCommitsOutliveTheTerm(t *testing.T) {
 		link := s.send(s.primary, "GET /order?takes=10s")
 		s.pass(time.Second)
 		s.isolate()
-		s.want(http.StatusOK, link)
+		// The former term's positions would not cover any commit of its successor that the page has shown.
+		if s.want(http.StatusOK, link); link.bookmark != "*" {
+			s.fail("the response has the bookmark %q", link.bookmark)
+		}
 	})
 }
 

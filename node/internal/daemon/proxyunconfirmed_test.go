@@ -133,6 +133,16 @@ func TestWriteFailsIfItsCommitIsNotCaptured(t *testing.T) {
 	})
 }
 
+// The followers are healthy, and have every commit that the primary has logged.
+func TestReadFailsIfItsCommitIsNotCaptured(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openIdleShop(t, proxy.Rules{}, thirdHost)
+		s.pass(time.Second)
+		s.stallCapture()
+		s.want(http.StatusBadGateway, s.send(s.primary, "GET /order"))
+	})
+}
+
 // The first attempt's sync leaves its commit on the primary's disk, which suffices only without --proxy-sync.
 func TestStrictProxyConfirmsNoRetryWithOneCopy(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
