@@ -181,6 +181,26 @@ func TestOverlapKeepsThePreviousRelease(t *testing.T) {
 	w.waitUntil("the application to stop", func() bool { return len(w.processes(n)) == 0 })
 }
 
+func TestOverlapLetsThePreviousReleaseFinishItsRequest(t *testing.T) {
+	w := startOverlapCluster(t, 1)
+	n := w.Nodes[0]
+	load, finish := w.block("v2"), w.block("request")
+	w.install("v2")
+	deployed := w.deploy(n)
+	w.notes.await("loading v2 " + n.Name)
+	slow := w.requestLater(n, "PATCH")
+	w.notes.await("request begins")
+	load()
+	w.waitUntil("the switch", func() bool { return w.request(n, "POST") == "200 v2" })
+	w.wantProcesses(n, 2)
+	finish()
+	if got := <-slow; got != "200 v1" {
+		t.Errorf("the request that overlaps the switch: %s", got)
+	}
+	testenv.Must(t, <-deployed)
+	w.wantProcesses(n, 1)
+}
+
 func TestOverlapLetsThePreviousReleaseFinishItsScript(t *testing.T) {
 	w := startOverlapCluster(t, 1)
 	n := w.Nodes[0]

@@ -2,6 +2,7 @@
 
     POST /    runs $INSERT
     PUT /     starts a script under "lsnode once" in the background
+    PATCH /   responds once the name "request" is no longer blocked
     GET /ws   upgrades the connection, and answers each line with the release's name
 """
 import http.server, os, sqlite3, subprocess, sys
@@ -20,6 +21,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.command == "PUT":
             script = "echo script begins >>$NOTES; sh gate script; echo script ends >>$NOTES"
             subprocess.Popen([os.environ["LSNODE"], "once", "--data-dir", os.environ["DATA"], "--id", "script", "--", "sh", "-c", script])
+        if self.command == "PATCH":
+            subprocess.run(["sh", "-c", "echo request begins >>$NOTES; sh gate request"])
         if self.command == "POST":
             try:
                 db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=5)
@@ -33,7 +36,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.command != "HEAD":
             self.wfile.write(RELEASE)
 
-    do_GET = do_HEAD = do_POST = do_PUT = respond
+    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = respond
 
     def log_message(self, *_):
         pass

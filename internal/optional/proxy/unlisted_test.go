@@ -67,6 +67,18 @@ func TestReadThatBreaksOnThePrimaryGoesToNoFollower(t *testing.T) {
 	}
 }
 
+// During a change of role, the cluster's view and the application's role can disagree. The read may have written in both cases.
+func TestReadIsNotResentIfEitherTheViewOrTheRoleSaysPrimary(t *testing.T) {
+	for node, epoch := range map[string]uint64{"n1": 0, "n2": 1} {
+		w := newFakeCluster(t, Rules{}, diesOnce)
+		w.node(node).proxy.cfg.Supervisor.Epoch = func() uint64 { return epoch }
+		w.client().do(node, "GET", "/link", "").want(t, 502, "may have processed")
+		if got := w.node("n1").requests() + w.node("n2").requests(); got != 1 {
+			t.Errorf("through %s, the applications received %d requests", node, got)
+		}
+	}
+}
+
 func TestReadOnAReusedConnectionIsResentOnce(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(_ http.ResponseWriter, r *http.Request) {
