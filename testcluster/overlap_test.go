@@ -132,6 +132,26 @@ func TestOverlapHoldsWritesForAMigration(t *testing.T) {
 	w.waitUntil("the failed writes to be a problem", func() bool { return w.hasProblem(n, "write requests fail") })
 }
 
+func TestOverlapMigratesAfterTheWritesInProgress(t *testing.T) {
+	w := startOverlapCluster(t, 1)
+	n := w.Nodes[0]
+	finish := w.block("request")
+	slow := w.requestLater(n, "PATCH")
+	w.notes.await("request begins")
+	w.install("v2", requiredColumn...)
+	began, deployed := time.Now(), w.deploy(n)
+	w.notes.await("migrate v2")
+	const drainTimeout = 5 * time.Second // after which the migration starts regardless
+	if time.Since(began) < drainTimeout {
+		t.Error("the migration has not waited for the write")
+	}
+	finish()
+	if got := <-slow; got != "200 v1" {
+		t.Errorf("the write in progress: %s", got)
+	}
+	testenv.Must(t, <-deployed)
+}
+
 func TestOverlapKeepsThePreviousRelease(t *testing.T) {
 	w := startOverlapCluster(t, 1)
 	n := w.Nodes[0]
@@ -165,9 +185,16 @@ func TestOverlapKeepsThePreviousRelease(t *testing.T) {
 	w.install("slow", "MIGRATION=CREATE TABLE finished(n)")
 	w.wantFailure(<-w.deploy(n, "--timeout", "10s"), "when the command of lsnode once has finished")
 	w.wantProcesses(n, 2)
+	write := w.requestLater(n, "POST")
+	if w.want(n, "GET", "200 v1"); w.status(n).Application.PID == 0 || len(write) > 0 {
+		t.Fatal("during the migration of a failed deploy, the previous release has stopped or has received a write")
+	}
 	w.install("v2", "REUSE_PORT=1", "INSERT=INSERT INTO finished VALUES(1)")
 	deployed := w.deploy(n)
 	migrate()
+	if got := <-write; !strings.HasPrefix(got, "200 ") {
+		t.Errorf("the write after the migration of a failed deploy: %s", got)
+	}
 	testenv.Must(t, <-deployed)
 	w.want(n, "POST", "200 v2")
 
