@@ -34,6 +34,10 @@ func (c *Cluster) Awaits() string {
 	return c.awaited.node
 }
 
+// PresentInTerm reports whether this process has taken part in the newest term, as by renewing its lease. Until then, this
+// node cannot take over with a witness's vote; see [promote.Presence].
+func (c *Cluster) PresentInTerm() bool { return c.presence.Present(c.State().Timeline(), 0) }
+
 // An election may wait for the previous primary to report its database positions. stopAwaiting ends that wait
 // if the given node is the previous primary. It is called when an operator removes the node.
 func (c *Cluster) stopAwaiting(node string) {

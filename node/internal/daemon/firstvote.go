@@ -37,6 +37,8 @@ type firstVote struct {
 	cfg     *Config
 	cluster *cluster.Cluster
 	over    atomic.Bool
+	// lackedVote is set if the node has been a non-voter in this run. A voter that restarts needs no primary to end its wait.
+	lackedVote atomic.Bool
 }
 
 // check returns an error until the wait is over.
@@ -44,8 +46,13 @@ func (v *firstVote) check() error {
 	if v.over.Load() {
 		return nil
 	}
+	isVoter := v.cluster.IsVoter(v.cluster.Self())
+	if !isVoter {
+		v.lackedVote.Store(true)
+	}
+	awaitsFirstRenewal := v.lackedVote.Load() && !v.cluster.PresentInTerm()
 	// Two voters are a step on the way to three, and tolerate no failure.
-	votes := v.cluster.IsVoter(v.cluster.Self()) && len(v.cluster.Voters()) != 2
+	votes := isVoter && len(v.cluster.Voters()) != 2 && !awaitsFirstRenewal
 	if !votes && !v.cfg.Nonvoter && v.cluster.Role() != cluster.RolePrimary {
 		return errAwaitsVote
 	}

@@ -58,6 +58,9 @@ func TestClusterSurvivesItsFirstHostOnceAllAreReady(t *testing.T) {
 			if voters := first.node().cluster.Voters(); len(voters) != 3 {
 				l.fail("all hosts are ready with %d voters", len(voters))
 			}
+			if last := l.hosts[len(l.hosts)-1]; !last.node().cluster.PresentInTerm() {
+				l.fail("%s is ready before it has renewed the primary's lease", last)
+			}
 			first.crash(true)
 			l.await("a successor", func() bool { return l.primary != nil && l.primary != first })
 		})
