@@ -26,19 +26,20 @@ const (
 	undecidedPatience = 10 * time.Second
 )
 
-var errAwaitsVote = errors.New("this node has no vote yet, so the cluster cannot count on it in a failover; " +
-	"it gets one when it has caught up with the primary")
+var (
+	errAwaitsVote = errors.New("this node has no vote yet, so the cluster cannot count on it in a failover; " +
+		"it gets one when it has caught up with the primary")
+	errAwaitsRenewal = errors.New("this node has not renewed the primary's lease yet, so a failover would wait for the primary")
+)
 
-// firstVote keeps a node that is due to become a voter from being ready until it votes. An operator or a script takes
-// readiness as the sign that the next host may be stopped.
+// firstVote keeps a node that is due to become a voter from being ready until it votes and has renewed the primary's lease.
+// An operator or a script takes readiness as the sign that the next host may be stopped.
 //
 // The wait ends once in a node's run. A node that is ready thus stays so when another one joins.
 type firstVote struct {
 	cfg     *Config
 	cluster *cluster.Cluster
 	over    atomic.Bool
-	// lackedVote is set if the node has been a non-voter in this run. A voter that restarts needs no primary to end its wait.
-	lackedVote atomic.Bool
 }
 
 // check returns an error until the wait is over.
@@ -46,15 +47,13 @@ func (v *firstVote) check() error {
 	if v.over.Load() {
 		return nil
 	}
-	isVoter := v.cluster.IsVoter(v.cluster.Self())
-	if !isVoter {
-		v.lackedVote.Store(true)
-	}
-	awaitsFirstRenewal := v.lackedVote.Load() && !v.cluster.PresentInTerm()
+	switch {
+	case v.cfg.Nonvoter, v.cluster.Role() == cluster.RolePrimary:
 	// Two voters are a step on the way to three, and tolerate no failure.
-	votes := isVoter && len(v.cluster.Voters()) != 2 && !awaitsFirstRenewal
-	if !votes && !v.cfg.Nonvoter && v.cluster.Role() != cluster.RolePrimary {
+	case !v.cluster.IsVoter(v.cluster.Self()), len(v.cluster.Voters()) == 2:
 		return errAwaitsVote
+	case !v.cluster.PresentInTerm():
+		return errAwaitsRenewal
 	}
 	v.over.Store(true)
 	return nil
