@@ -87,6 +87,20 @@ func TestSwitchRetiresOnlyThePreviousRelease(t *testing.T) {
 	}
 }
 
+// A request that has chosen its release just before a switch must not enter it once the wait for its requests is over.
+func TestNoRequestEntersARetiredRelease(t *testing.T) {
+	p := newFakeCluster(t, Rules{}, counter).node("n1").proxy
+	previous := p.serving.Load()
+	p.Switch(startRelease(t, http.NotFound))(t.Context())
+	next := p.serving.Swap(previous) // the request's view, for a while
+	time.AfterFunc(20*time.Millisecond, func() { p.serving.Store(next) })
+	r := p.enterRelease()
+	defer r.requests.leave()
+	if r != next {
+		t.Error("the request has entered the retired release")
+	}
+}
+
 func TestRetireClosesStreamOfWriteAtItsDeadline(t *testing.T) {
 	closed := make(chan struct{})
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {

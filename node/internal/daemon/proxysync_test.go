@@ -297,6 +297,24 @@ func TestReadSucceedsIfItsCommitsOutliveTheTerm(t *testing.T) {
 	})
 }
 
+// The same node is primary again when the page ends, so every database can be flushed.
+func TestReadThatSpansTwoTermsHasNoBookmarkOfTheFirst(t *testing.T) {
+	virtualtest.Run(t, func(t *testing.T) {
+		s := openShop(t, proxy.Rules{}, []Config{{NoPromote: true}, {NoPromote: true}})
+		s.readOnly = true
+		page := s.send(s.primary, "GET /page?takes=25s")
+		s.pass(time.Second)
+		first := s.isolate().node()
+		term := first.roles.Session()
+		s.await("the end of the term", func() bool { return first.roles.Session() == nil })
+		s.net.Heal()
+		s.await("the next term", func() bool { return first.roles.Session() != nil && first.roles.Session() != term })
+		if s.want(http.StatusOK, page); page.bookmark != "*" {
+			s.fail("the response has the bookmark %q", page.bookmark)
+		}
+	})
+}
+
 func TestSlowImportDelaysRequestsThatOverlapCommits(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{}, thirdHost)

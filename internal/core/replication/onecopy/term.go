@@ -140,7 +140,7 @@ func (t *Term) stored(term context.Context, commits positions) positions {
 			if followers == nil {
 				followers = t.config.Followers.Followers()
 			}
-			done = t.startOnQuorum(followers, db, pos)
+			done = startOnQuorum(t.config.Term, t.config.Cluster.Self(), followers, db, pos)
 		}
 		if done {
 			stored[db] = pos
@@ -161,13 +161,13 @@ func (t *Term) acknowledged(term context.Context, db string, pos walstream.Posit
 	return err == nil
 }
 
-// startOnQuorum reports whether a quorum has the position at which this term began a database. The barrier cannot tell
+// startOnQuorum reports whether a quorum has the position at which a term began a database. The barrier cannot tell
 // if the database never opens. A follower's later position of an earlier epoch proves nothing, because it has diverged.
-func (t *Term) startOnQuorum(followers map[string]positions, db string, start walstream.Position) bool {
-	voters, current := t.config.Term.Voters()
+func startOnQuorum(term cluster.PrimaryTerm, primary string, followers map[string]positions, db string, start walstream.Position) bool {
+	voters, current := term.Voters()
 	have := 0
 	for _, id := range voters {
-		if at := followers[id][db]; id == t.config.Cluster.Self() || at == start || uint64(at.Epoch) == t.config.Term.Epoch {
+		if at := followers[id][db]; id == primary || at == start || uint64(at.Epoch) == term.Epoch {
 			have++
 		}
 	}
