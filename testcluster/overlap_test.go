@@ -82,7 +82,7 @@ func TestOverlapHoldsWritesForAMigration(t *testing.T) {
 	w.install("v2", "MIGRATION=SELECT 1")
 	deployed := w.deploy(n)
 	w.notes.await("migrate v2")
-	write := w.requestLater(n, "POST")
+	write := w.holdWrite(n)
 	w.want(n, "GET", "200 v1")
 	d := w.status(n).Application.Deploy
 	if d == nil || d.Step != api.DeployMigrating || !d.Serving || !d.WritesHeld || d.PID != w.wantProcesses(n, 2)[1] || len(write) > 0 {
@@ -108,7 +108,7 @@ func TestOverlapHoldsWritesForAMigration(t *testing.T) {
 	w.install("v3", requiredColumn...)
 	deployed = w.deploy(n)
 	w.notes.await("loading v3 " + n.Name)
-	write = w.requestLater(n, "POST")
+	write = w.holdWrite(n)
 	w.want(n, "GET", "200 v2")
 	load()
 	if got := <-write; got != "200 v3" {
@@ -121,7 +121,7 @@ func TestOverlapHoldsWritesForAMigration(t *testing.T) {
 	w.install("v4", "MIGRATION=DROP TABLE visit", "EXIT=3")
 	deployed = w.deploy(n)
 	w.notes.await("loading v4 " + n.Name)
-	write = w.requestLater(n, "POST")
+	write = w.holdWrite(n)
 	load()
 	w.wantFailure(<-deployed, "status 3")
 	if got := <-write; got != "500 v3" {
@@ -139,15 +139,15 @@ func TestOverlapMigratesAfterTheWritesInProgress(t *testing.T) {
 	slow := w.requestLater(n, "PATCH")
 	w.notes.await("request begins")
 	w.install("v2", requiredColumn...)
-	began, deployed := time.Now(), w.deploy(n)
-	w.notes.await("migrate v2")
-	const drainTimeout = 5 * time.Second // after which the migration starts regardless
-	if time.Since(began) < drainTimeout {
+	deployed := w.deploy(n)
+	w.waitUntil("the migration's hold", func() bool { d := w.status(n).Application.Deploy; return d != nil && d.WritesHeld })
+	next := w.holdWrite(n)
+	if strings.Contains(w.notes.read(), "migrate v2") {
 		t.Error("the migration has not waited for the write")
 	}
 	finish()
-	if got := <-slow; got != "200 v1" {
-		t.Errorf("the write in progress: %s", got)
+	if slow, next := <-slow, <-next; slow != "200 v1" || next != "200 v2" {
+		t.Errorf("the write in progress: %s; the next one: %s", slow, next)
 	}
 	testenv.Must(t, <-deployed)
 }
@@ -185,7 +185,7 @@ func TestOverlapKeepsThePreviousRelease(t *testing.T) {
 	w.install("slow", "MIGRATION=CREATE TABLE finished(n)")
 	w.wantFailure(<-w.deploy(n, "--timeout", "10s"), "when the command of lsnode once has finished")
 	w.wantProcesses(n, 2)
-	write := w.requestLater(n, "POST")
+	write := w.holdWrite(n)
 	if w.want(n, "GET", "200 v1"); w.status(n).Application.PID == 0 || len(write) > 0 {
 		t.Fatal("during the migration of a failed deploy, the previous release has stopped or has received a write")
 	}

@@ -140,6 +140,21 @@ func (w *overlapCluster) requestLater(n *testcluster.Node, method string) <-chan
 	return done
 }
 
+// holdWrite sends a write in the background, and returns once the proxy holds it.
+func (w *overlapCluster) holdWrite(n *testcluster.Node) <-chan string {
+	w.t.Helper()
+	held := func() int64 { return w.status(n).Proxies[0].Held }
+	before := held()
+	write := w.requestLater(n, "POST")
+	w.waitUntil("the proxy to hold the write", func() bool {
+		if len(write) > 0 {
+			w.t.Fatalf("the write has ended instead of being held: %s", <-write)
+		}
+		return held() > before
+	})
+	return write
+}
+
 func (w *overlapCluster) want(n *testcluster.Node, method, response string) {
 	w.t.Helper()
 	if got := w.request(n, method); got != response {
