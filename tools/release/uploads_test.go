@@ -299,11 +299,14 @@ func (s *uploadSite) expectWrongDirectoryToBeHarmless() {
 	s.awaitSyncthing()
 }
 
-// expectOneSignal replaces ntfy with a program that counts its stop signals, and lets lsnode stop it.
+// expectOneSignal replaces ntfy with a program that counts its stop signals, and lets lsnode stop it. The program listens,
+// because a switchover waits for a healthy application.
 func (s *uploadSite) expectOneSignal() {
 	h := s.hosts[s.primary().number%3]
-	h.write("/srv/app/count.py", `import signal, sys
+	h.write("/srv/app/count.py", `import http.server, signal, sys, threading
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+server = http.server.HTTPServer(("127.0.0.1", 3000), http.server.SimpleHTTPRequestHandler)
+threading.Thread(target=server.serve_forever, daemon=True).start()
 print("counting signals", flush=True)
 signal.sigwait([signal.SIGTERM])
 sys.exit(42 if signal.sigtimedwait([signal.SIGTERM], 1) else 41)`)
