@@ -157,7 +157,7 @@ func (s *guidedSite) deploy() {
 	}
 	s.underLoad("deploy", nil, func() {
 		for _, h := range s.primaryFirst() {
-			h.do(s.blocks("docs/deploy.md", "Deploy a release", 1)[0])
+			h.do(s.blocks("docs/deploy.md", "Deploy a release", 3)[0])
 		}
 	})
 }
