@@ -35,6 +35,8 @@ func (s *shop) stallCapture() (resume func()) {
 	_, err := n.databases.Known("app").Flush(s.t.Context()) // orders that assignment before capture's next commit
 	testenv.Must(s.t, err)
 	s.exec("INSERT INTO orders VALUES('stalls capture')")
+	// A background snapshot must not be the first to ship this commit, because it would stall with the database's lock.
+	go func() { _, _ = n.databases.Known("app").Flush(s.t.Context()) }()
 	select {
 	case <-stalled:
 	case <-time.After(s.patience()):
