@@ -136,6 +136,7 @@ func (h *hosts) stops(host string) int {
 // One run of hosts.sh sets up three hosts with a shared token, a valid configuration, and a systemd sandbox
 // that lets lsnode write the given paths. Running it again changes only the settings that differ.
 func TestHosts(t *testing.T) {
+	testenv.Extended(t, "runs the script many times")
 	t.Parallel()
 	h := newHosts(t)
 	// A prerelease has a tilde in its version, but not in its file name.

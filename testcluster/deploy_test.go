@@ -79,6 +79,7 @@ func (w *deployCluster) awaitApplication(n *testcluster.Node, what string, ok fu
 //
 // Finally, the primary's application keeps crashing, and another node must take over.
 func TestDeploy(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	w := startDeployCluster(t)
 	primary := w.primary()

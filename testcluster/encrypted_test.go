@@ -14,6 +14,7 @@ import (
 // fail without the key and return all archived commits with it, and another node must be able to bootstrap
 // from the archive.
 func TestEncryptedArchive(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})
 	first, heir := a.startFirst(), a.Nodes[1]

@@ -315,6 +315,7 @@ func TestCommitWaitsForArchive(t *testing.T) {
 // TestExtensionConnections checks the extension's per-connection behavior on a single node: forks, wait
 // settings, attached databases and node restarts.
 func TestExtensionConnections(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{
 		Size: 1, Databases: []string{testcluster.DatabaseName, "second"}, Args: append([]string{"--extension"}, calm...),
@@ -387,6 +388,7 @@ func TestExtensionConnections(t *testing.T) {
 // TestExtensionPath checks that SQLite can load the extension from the path that "lsnode extension" chooses
 // by default.
 func TestExtensionPath(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	testenv.Tool(t, "sqlite3")
 	if testing.Short() {
 		t.Skip("builds lsnode")

@@ -44,6 +44,7 @@ time.sleep(0.5)
 // TestPromotionRestartsOnlyIfNeeded moves the primary to a node whose application has no open connection, and then to
 // a node whose application has. The stop timeout exceeds the drill's, so an event stream must not delay the restart.
 func TestPromotionRestartsOnlyIfNeeded(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	testenv.Tool(t, "python3")
 	w := newWebCluster(t, 3*time.Minute, "--exec-stop-timeout", "2m", "--exec-restart", "auto")

@@ -33,6 +33,7 @@ func (w *world) stranger(name, tokenFile string) *testcluster.Node {
 // TestStrangersGetNothing checks that a client without the cluster's secret token gets no data from the
 // node-to-node port and does not disturb the cluster.
 func TestStrangersGetNothing(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
 	first := w.Nodes[0]

@@ -56,9 +56,7 @@ func TestFollowMoved(t *testing.T) {
 // Checkpoints of the replica's WAL must resume after a chmod of the database file. A chmod looks like a write
 // by another process, so the follower pauses checkpoints until it has verified the replica.
 func TestFollowAfterChmod(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for two idle checkpoints")
-	}
+	testenv.Extended(t, "waits for two idle checkpoints")
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)

@@ -33,9 +33,7 @@ func armed(db *sqlitedb.DB) bool {
 
 // The WAL of an import restarts although no gap separates its transactions. While one is open, reads and syncs proceed.
 func TestImportRestartsWAL(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "imports much data")
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 50, 50 })
 	run, _ := openShell(t, w.path)

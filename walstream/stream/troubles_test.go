@@ -167,9 +167,7 @@ func (g *passwordAuth) count(name string) int {
 // Publisher and subscriber keep retrying after authentication errors, and recover once the server accepts
 // the password. The NATS client alone would give up after the same error twice.
 func TestPasswordThatBecomesRight(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "waits in real time")
 	g := &passwordAuth{}
 	g.set("old")
 	s := natsWith(t, server.Options{CustomClientAuthentication: g})

@@ -76,6 +76,7 @@ func wantWritable(t *testing.T, file string, want bool) {
 }
 
 func TestFileThatIsRebuiltBehindALinkGetsNoOldWAL(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	a := newAlternating(t)
 	app, _ := a.leadWithRows()

@@ -26,6 +26,7 @@ func soleWithLongWAL(t *testing.T, dir string) (s *testNode, reader *dbtest.Appl
 }
 
 func TestWALThatIsRemovedFromAFullDiskStaysOpen(t *testing.T) {
+	testenv.Extended(t, "has many cases")
 	t.Parallel()
 	restart := func(s *testNode, want error) {
 		if err := s.d.SoleWAL.RestoreAtStop(s.t.Context()); !errors.Is(err, want) {

@@ -121,6 +121,7 @@ func (s *testNode) wantQuarantined(want string) {
 // A running follower recovers when its replica's files are removed, replaced or overwritten. The replica gets
 // the primary's content again, and data that the cluster lacks is saved in quarantine.
 func TestCopyIsPutBackInItsPlace(t *testing.T) {
+	testenv.Extended(t, "has many cases")
 	t.Parallel()
 	for _, how := range tamperings {
 		t.Run(how.name, func(t *testing.T) {
@@ -259,6 +260,7 @@ func TestMalformedFileGivesWay(t *testing.T) {
 // A node that is about to become primary notices if its replica's files were removed, replaced or overwritten.
 // It does not mistake another file at the path for the database.
 func TestCandidateLooksAtItsPlace(t *testing.T) {
+	testenv.Extended(t, "has many cases")
 	t.Parallel()
 	for _, how := range tamperings {
 		t.Run(how.name, func(t *testing.T) {

@@ -14,9 +14,7 @@ import (
 
 // A pipe without a writer takes the place of a list that needs minutes to read.
 func TestPromotionRestartsTheApplicationIfTheListOfLocksIsSlow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "waits in real time")
 	python := testenv.Python(t)
 	if !testenv.InContainer(t) {
 		return

@@ -42,6 +42,7 @@ func (r *testNode) awaitRefusal() {
 }
 
 func TestNamingThePathMovesTheDatabase(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	// $1 is the new path, and $2 the former one.
 	for name, c := range map[string]struct {
@@ -112,6 +113,7 @@ func TestNamingThePathRefusesAFileWithRows(t *testing.T) {
 
 // The node chooses the first path. The application then creates its own file at the path that the changed flags select.
 func TestChangedFlagsDoNotReplaceAPlacedDatabase(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	t.Parallel()
 	for name, c := range map[string]struct{ dirBefore, dirAfter, named bool }{
 		"from --db-dir to --db":               {dirBefore: true, dirAfter: true, named: true},

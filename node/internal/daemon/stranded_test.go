@@ -164,6 +164,7 @@ func (l *plannedLife) trySwitchover() (err error) {
 }
 
 func TestHandoverIncludesATenantThatIsBeingRegistered(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h, d := l.primary, l.createSlowlyRegistered("x")
 		if err := l.stopAndWait(h); err != nil {
@@ -218,6 +219,7 @@ func TestSwitchoverFailsInsteadOfStrandingATenant(t *testing.T) {
 
 // A registration whose outcome was unknown can still take effect after the transfer.
 func TestStopReportsATenantThatIsRegisteredAfterTheTransfer(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h, term, register := l.primary, l.term, l.term.Register
 		n := h.node()
@@ -240,6 +242,7 @@ func TestStopReportsATenantThatIsRegisteredAfterTheTransfer(t *testing.T) {
 }
 
 func TestFilesWithoutCommitsFailNoStop(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "wan", make([]Config, 3), func(l *plannedLife) {
 		h := l.hosts[0]
 		l.stopFollowers()
@@ -263,6 +266,7 @@ func TestFilesWithoutCommitsFailNoStop(t *testing.T) {
 }
 
 func TestFollowersReportADatabaseThatNoHostHas(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newPlannedLife(t, rand.New(rand.NewPCG(1, 1)), time.Millisecond) // without an archive to restore from
 		for range 3 {

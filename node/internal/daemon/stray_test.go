@@ -70,6 +70,7 @@ func TestTenantCreatedAfterASwitchoverIsStranded(t *testing.T) {
 }
 
 func TestCachesAndCopiesAreOnlyNamed(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		former, follower := l.primary, l.hosts[2]
 		testenv.Must(l.t, l.trySwitchover())
@@ -93,6 +94,7 @@ func TestCachesAndCopiesAreOnlyNamed(t *testing.T) {
 }
 
 func TestDatabaseAddedInARollingRestartIsNotStranded(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h, path := l.primary, filepath.Join(l.t.TempDir(), "added.db")
 		testenv.Must(l.t, l.stopAndWait(h))
@@ -108,6 +110,7 @@ func TestDatabaseAddedInARollingRestartIsNotStranded(t *testing.T) {
 }
 
 func TestUnreadableFileOrDirectoryIsNoSuccess(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h := l.primary
 		testenv.Must(l.t, l.trySwitchover())
@@ -166,6 +169,7 @@ func TestFirstAttemptOfARepeatedSignupIsQuarantined(t *testing.T) {
 
 // The former primary returns only after its successor has failed, so it is a candidate before it is a follower.
 func TestFirstAttemptOfARepeatedSignupDoesNotBlockAPromotion(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := startArchiving(t, false, Config{}, Config{NoPromote: true})
 		first, second := l.repeatSignup()
@@ -179,6 +183,7 @@ func TestFirstAttemptOfARepeatedSignupDoesNotBlockAPromotion(t *testing.T) {
 
 // No responding voter has the tenant, because the former primary received only the cluster state.
 func TestFirstAttemptOfARepeatedSignupDoesNotWinAPromotion(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := startArchiving(t, false, Config{}, Config{Witness: true})
 		l.readOnly = true
@@ -203,6 +208,7 @@ func TestFirstAttemptOfARepeatedSignupDoesNotWinAPromotion(t *testing.T) {
 }
 
 func TestMistakenJoinMovesNoTenant(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := startArchiving(t, false, Config{})
 		theirs := l.signUp(l.primary, "shop")
@@ -242,6 +248,7 @@ func TestFileHasOneHandleAtATime(t *testing.T) {
 
 // The handover does not wait for the tenant, because the primary has rejected its file.
 func TestSoleVoterDoesNotLeaveWithATenant(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := startArchiving(t, false, Config{})
 		h := l.primary
@@ -281,6 +288,7 @@ func TestTornFirstAttemptMakesWayForTheReplica(t *testing.T) {
 }
 
 func TestInspectionLeavesNoFilesBehind(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h := l.primary
 		testenv.Must(l.t, l.trySwitchover())
@@ -314,6 +322,7 @@ func TestUnreadableDirectoryFailsNoStopOfANodeThatWasNeverPrimary(t *testing.T) 
 }
 
 func TestStrandedTenantIsRememberedWhileTheDirectoryIsAbsent(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h := l.primary
 		testenv.Must(l.t, l.trySwitchover())
@@ -332,6 +341,7 @@ func TestStrandedTenantIsRememberedWhileTheDirectoryIsAbsent(t *testing.T) {
 }
 
 func TestTenantThatLosesAComparisonIsQuarantined(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		l.awaitMembership()
 		loser := l.signUp(l.hosts[2], "shop")
@@ -346,6 +356,7 @@ func TestTenantThatLosesAComparisonIsQuarantined(t *testing.T) {
 }
 
 func TestBackupOnFormerPrimaryIsAcceptedOnlyByName(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	runPlanned(t, "auto", make([]Config, 3), func(l *plannedLife) {
 		h := l.primary
 		testenv.Must(l.t, l.trySwitchover())
@@ -370,6 +381,7 @@ func TestBackupOnFormerPrimaryIsAcceptedOnlyByName(t *testing.T) {
 }
 
 func TestSymbolicLinkIsNotQuarantined(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := startArchiving(t, false, Config{}, Config{})
 		first, second := l.repeatSignup()

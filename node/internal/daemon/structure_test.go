@@ -43,6 +43,7 @@ func wantDeep(t *testing.T, c *api.Client, equal bool, state api.StructureState)
 }
 
 func TestAuditFindsMalformedDatabaseAndRollbackClearsIt(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		archive := "file://" + t.TempDir()
 		w := newTrio(t, func(c *Config) { c.Archive, c.AuditInterval = archive, 5*time.Second })
@@ -101,6 +102,7 @@ func TestAuditFindsMalformedDatabaseAndRollbackClearsIt(t *testing.T) {
 }
 
 func TestPrimaryChecksStructureIfNoFollowerAudits(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		w := newTrio(t, func(c *Config) {
 			if c.Name == "n1" {
@@ -156,6 +158,7 @@ func (s *structureServer) hasNotice(text string) bool {
 }
 
 func TestFindingSurvivesRestartsUntilItIsAccepted(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newStructureServer(t, dbtest.ShareRootPage("a"), -1)
 		wantDeep(t, s.client(), false, api.StructureMalformed)
@@ -188,6 +191,7 @@ func TestFindingSurvivesRestartsUntilItIsAccepted(t *testing.T) {
 }
 
 func TestRestoreIsAdvisedOnlyWhileTheArchiveHasThePoint(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newStructureServer(t, "SELECT 1", 5*time.Second)
 		s.waitFor("the audit's check of a single server", func() bool { return s.database("app").Structure != nil })
@@ -220,6 +224,7 @@ func (s *structureServer) commit(t *testing.T, sql string) walstream.TXID {
 
 // Each last pass lies inside a segment, so the advice must choose among the earlier restore points.
 func TestAdviceNamesOnlyIntactRestorePoints(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newStructureServer(t, "SELECT 1", 24*time.Hour)
 		s.stop()
@@ -280,6 +285,7 @@ func TestIndexOfWrongSizeIsReportedAndStopsNoBackup(t *testing.T) {
 }
 
 func TestRollbackToMalformedStateIsFound(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := newStructureServer(t, "SELECT 1", -1)
 		rollBack := func(to walstream.TXID, want api.StructureState) {
@@ -309,6 +315,7 @@ func TestImpossibleCheckIsShownAndFailsNothing(t *testing.T) {
 // The disk may damage a page between the audit's checksums and its structure check. Depending on the file's timestamps,
 // the node can also notice the test's write and repair the page first.
 func TestFindingFromTheLocalDiskIsRepairedAndCleared(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		w := newTrio(t)
 		n := w.others(w.primary())[0]

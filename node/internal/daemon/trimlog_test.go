@@ -116,6 +116,7 @@ func testGrowingLogEndsDeferralOfUploads(t *testing.T) {
 }
 
 func TestDroppingArchivedCommitsRaisesNoWarning(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := startPairWithArchive(t)
 		l.pass(10 * time.Second)

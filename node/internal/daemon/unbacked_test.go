@@ -98,6 +98,7 @@ func TestRenamedFileIsAProblemUntilTheOldNameIsUnregistered(t *testing.T) {
 
 // The test follows "Return to the old name" in docs/reference/databases.md.
 func TestReturnToTheOldNameKeepsTheNewerRows(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		h, path := startRenamed(t, func(*tenantHost) {})
 		testenv.Must(t, h.node.Load().registrar.Unregister(t.Context(), "live"))
@@ -157,6 +158,7 @@ func TestSkippedDatabaseInUseIsAProblemUntilTheOperatorDecides(t *testing.T) {
 }
 
 func TestSkipIsKnownToLaterHostsAndRecoveries(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		first, _ := startSkipped(t)
 		joiner, path := newFlagHost(t, filepath.Dir(first.cfg.DataDir), "n2")

@@ -50,6 +50,7 @@ func (r *testNode) waitServed(names ...string) {
 }
 
 func TestSingleServerWaitsForItsVolume(t *testing.T) {
+	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		v, other := mountVolume(t, t.TempDir()), filepath.Join(t.TempDir(), "other.db")
 		app, tenants := filepath.Join(v.point, "app.db"), filepath.Join(v.point, "tenants")

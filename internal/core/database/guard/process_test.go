@@ -41,6 +41,7 @@ func TestNodeIsStopped(t *testing.T) {
 // The guard (a node's watchdog process) kills a node that still holds the write lock after its lease has
 // expired. It kills a suspended node right away, and a running node after hangLeases leases.
 func TestNodeHangsWithLock(t *testing.T) {
+	testenv.Extended(t, "waits in real time")
 	t.Parallel()
 	for what, hang := range map[string]func(*fixture){
 		"locked and stopped, slow": func(s *fixture) { s.command("renew 500ms"); s.signal(syscall.SIGSTOP) },
