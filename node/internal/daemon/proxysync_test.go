@@ -300,8 +300,7 @@ func TestReadSucceedsIfItsCommitsOutliveTheTerm(t *testing.T) {
 // The same node is primary again when the page ends, so every database can be flushed.
 func TestReadThatSpansTwoTermsHasNoBookmarkOfTheFirst(t *testing.T) {
 	virtualtest.Run(t, func(t *testing.T) {
-		s := openShop(t, proxy.Rules{}, []Config{{NoPromote: true}, {NoPromote: true}})
-		s.readOnly = true
+		s := openIdleShop(t, proxy.Rules{}, []Config{{NoPromote: true}, {NoPromote: true}})
 		page := s.send(s.primary, "GET /page?takes=25s")
 		s.pass(time.Second)
 		first := s.isolate().node()
