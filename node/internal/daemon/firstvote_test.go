@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"testing"
@@ -65,6 +66,33 @@ func TestClusterSurvivesItsFirstHostOnceAllAreReady(t *testing.T) {
 			l.await("a successor", func() bool { return l.primary != nil && l.primary != first })
 		})
 	}
+}
+
+// Readiness tells an operator that another host may be stopped, so no time limit ends this wait.
+func TestLaggingThirdHostIsNotReadyUntilItVotes(t *testing.T) {
+	testenv.Extended(t, "starts a cluster")
+	virtualtest.Run(t, func(t *testing.T) {
+		l, hosts := startLife(t, Config{})
+		primary := hosts[0].node()
+		l.awaitReady(hosts...)
+		l.afterStep = func() {
+			if n, joined := primary.cluster.State().Find("n3"); joined {
+				primary.heartbeats.Reset(n.ID)
+			}
+		}
+		third := l.addHost(Config{})
+		if l.catch(3*undecidedPatience, func() bool { return isReady(third) }) {
+			l.fail("%s is ready with the voters %v", third, primary.cluster.Voters())
+		}
+		if err := third.node().readiness.Ready(); !errors.Is(err, errAwaitsVote) {
+			l.fail("%s is not ready for another reason: %v", third, err)
+		}
+		l.afterStep = nil
+		l.awaitReady(third)
+		if voters := primary.cluster.Voters(); len(voters) != 3 {
+			l.fail("%s is ready with %d voters", third, len(voters))
+		}
+	})
 }
 
 func TestNodeThatIsNotDueToVoteIsReady(t *testing.T) {
