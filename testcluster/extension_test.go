@@ -388,11 +388,8 @@ func TestExtensionConnections(t *testing.T) {
 // TestExtensionPath checks that SQLite can load the extension from the path that "lsnode extension" chooses
 // by default.
 func TestExtensionPath(t *testing.T) {
-	testenv.Extended(t, "runs a long scenario")
+	testenv.Extended(t, "builds lsnode")
 	testenv.Tool(t, "sqlite3")
-	if testing.Short() {
-		t.Skip("builds lsnode")
-	}
 	t.Parallel()
 	program, err := build()
 	if err != nil {
