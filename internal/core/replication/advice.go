@@ -44,7 +44,11 @@ func Join(ctx context.Context, c Joiner, peers []string, log *slog.Logger) error
 	defer stop()
 	go func() {
 		for logged := ""; backoff.Sleep(waiting, adviceInterval); {
-			if advice := peerAdvice(waiting, c.Tokens()[0], peers); advice != "" && advice != logged {
+			tokens := c.Tokens()
+			if len(tokens) == 0 { // c.Join loads them first, which can take long on a slow disk
+				continue
+			}
+			if advice := peerAdvice(waiting, tokens[0], peers); advice != "" && advice != logged {
 				log.Warn("cannot join until the cluster has a primary", "advice", advice)
 				logged = advice
 			}
