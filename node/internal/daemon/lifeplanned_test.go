@@ -88,7 +88,7 @@ type plannedRun struct {
 	since     time.Time // when it began to keep up with a primary; zero if it does not
 	signalled time.Time
 	slow      bool        // its proxy has a request to finish
-	held      bool        // that request waits for a primary, because this process does not serve a replica yet
+	held      bool        // that request waits for a primary, because this process has no recent replica
 	covered   *lifeCommit // for a sole voter, whose files stay writable, the last commit before the signal
 	powerOff  bool        // the host is silent after the exit
 	exited    bool
@@ -201,7 +201,9 @@ func (l *plannedLife) stop(h *lifeHost) {
 	if run.slow = l.chance(20) && h.node() != nil && !h.cfg.Witness; run.slow {
 		app := l.databases[0]
 		d := h.node().databases.Known(app.name)
-		run.held = l.primary == nil && (app.seen[h] == nil || d == nil || !d.Progress.Readable())
+		servesReads := app.seen[h] != nil && d != nil && d.Progress.Readable() && h.node().roles.Recent(d)
+		primaryStays := l.primary != nil && l.primary.running()
+		run.held = !primaryStays && !servesReads
 		l.download(h)
 	}
 	if n := h.node(); n != nil && n.cluster.SoleVoter() || slices.Equal(l.voters, []string{h.id}) {
