@@ -70,9 +70,7 @@ func newHost() string {
 
 // newTestCluster returns a cluster without nodes. The test must run in virtual time.
 func newTestCluster(t *testing.T) *testCluster {
-	if testing.Short() {
-		t.Skip("runs a real cluster")
-	}
+	testenv.Extended(t, "runs a real cluster")
 	w := &testCluster{t: t, dir: virtualtest.TempDir(t), net: virtualtest.NetworkOf(t), timing: cluster.TimingAuto(), referee: newReferee(t), token: secure.NewToken()}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {

@@ -47,9 +47,7 @@ var names = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 
 func newHosts(t *testing.T) *hosts {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("runs real nodes in namespaces")
-	}
+	testenv.Extended(t, "runs real nodes in namespaces")
 	testenv.Tool(t, "ip", "unshare", "mount", "tar")
 	probe := exec.CommandContext(t.Context(), "sh", "-c", `mkdir "$HOSTS/bin" && testdata/ssh probe "touch /etc/probe"`)
 	probe.Env = append(os.Environ(), "HOSTS="+t.TempDir())

@@ -34,9 +34,7 @@ type publisher struct {
 }
 
 func newPublisher(t *testing.T) publisher {
-	if testing.Short() {
-		t.Skip("starts many processes")
-	}
+	testenv.Extended(t, "starts many processes")
 	p := publisher{t, t.TempDir()}
 	testenv.Must(t, os.Mkdir(filepath.Join(p.dir, "dist"), 0o755))
 	for _, name := range []string{"gh", "docker"} {

@@ -86,9 +86,7 @@ const timeoutFactor = 3
 // timeout on an idle machine; it is multiplied by timeoutFactor.
 func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("real processes take their time")
-	}
+	testenv.Extended(t, "runs real processes")
 	if o.Namespace {
 		if why := testcluster.NetworkMissing(); why != "" {
 			testenv.Missing(t, testenv.Root, "%s", why)

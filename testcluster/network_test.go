@@ -16,9 +16,7 @@ import (
 // TestNetwork checks the simulated network faults that the partition tests rely on. It also checks that Close
 // removes the network's namespaces.
 func TestNetwork(t *testing.T) {
-	if testing.Short() {
-		t.Skip("creates network namespaces")
-	}
+	testenv.Extended(t, "creates network namespaces")
 	t.Parallel()
 	if why := NetworkMissing(); why != "" {
 		testenv.Missing(t, testenv.Root, "%s", why)

@@ -416,9 +416,7 @@ func (p *powerCluster) cutPowerAfter(steps string) {
 
 // TestDiskLosesPower checks that a Disk that loses power keeps fsynced data and sometimes loses other data.
 func TestDiskLosesPower(t *testing.T) {
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	testenv.Extended(t, "mounts a file system")
 	t.Parallel()
 	if why := testcluster.DiskMissing(); why != "" {
 		testenv.Missing(t, testenv.Loop, "%s", why)

@@ -53,9 +53,7 @@ var versions = sync.OnceValues(func() (map[string]string, error) {
 })
 
 func newUpgradeCluster(t *testing.T) *upgradeCluster {
-	if testing.Short() {
-		t.Skip("builds lsnode")
-	}
+	testenv.Extended(t, "builds lsnode")
 	programs, err := versions()
 	if err != nil {
 		t.Fatal(err)

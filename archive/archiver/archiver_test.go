@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -147,9 +148,7 @@ func TestMajority(t *testing.T) {
 // uploaded in several segments.
 func TestBacklog(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	inWorld(t, func(w *world) {
 		t := w.t
 		p := testPolicy()
@@ -180,9 +179,7 @@ func TestBacklog(t *testing.T) {
 // and that earlier points stay restorable.
 func TestGap(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())
@@ -319,9 +316,7 @@ func TestNewestIsRemoved(t *testing.T) {
 // retention period stays restorable.
 func TestRetention(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		t := w.t
 		p := Policy{

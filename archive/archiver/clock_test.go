@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -40,9 +41,7 @@ func (b skewedStore) List(ctx context.Context, prefix, after string, delimited b
 // far ahead.
 func TestStoreTells(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		w.skew = 40 * 24 * time.Hour
 		p := sweepPolicy()
@@ -66,9 +65,7 @@ func TestStoreTells(t *testing.T) {
 // that it resumes deleting once the clocks agree again.
 func TestNothingGoesInDoubt(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		w.newTerm(sweepPolicy())
 		for range 2 {

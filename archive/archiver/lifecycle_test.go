@@ -31,9 +31,7 @@ func (w *world) applyLifecycleRule(age time.Duration) {
 
 func TestIdleDatabaseWithoutExpirySurvivesLifecycleRule(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	for _, mayDelete := range []bool{true, false} {
 		t.Run(fmt.Sprint("mayDelete=", mayDelete), func(t *testing.T) {
 			inWorld(t, func(w *world) {

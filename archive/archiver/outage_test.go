@@ -6,6 +6,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestAsFineAfterAnOutage checks point-in-time recovery for commits made during a store outage. A restore must
@@ -13,9 +14,7 @@ import (
 // limit is one minute.
 func TestAsFineAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())

@@ -89,9 +89,7 @@ func TestStateBeforeANewPageSizeIsARestorePoint(t *testing.T) {
 
 func TestStreamedTransactionChangesThePageSize(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	inWorld(t, func(w *world) {
 		w.idleArchiver()
 		w.pageSize = 64 << 10

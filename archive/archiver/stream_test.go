@@ -242,9 +242,7 @@ func TestChooseRelief(t *testing.T) {
 
 func TestLargeTransactionIsStreamedAsItsOwnSegment(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("logs 16 MB")
-	}
+	testenv.Extended(t, "logs 16 MB")
 	inWorld(t, func(w *world) {
 		var staged atomic.Bool
 		w.streams, w.wrap = true, func(s store.Store) store.Store { return stagingSpy{s, &staged} }

@@ -26,9 +26,7 @@ func sweepPolicy() Policy {
 // the planned deletion to the cluster, and the delay set by Policy.Grace must have passed.
 func TestDeletesWait(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(sweepPolicy())
@@ -82,9 +80,7 @@ func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 // larger ones.
 func TestMergedGo(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		w.newTerm(sweepPolicy())
 		time.Sleep(10 * time.Minute)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestTested checks that a test restore runs soon after the first upload and then about weekly, regardless
@@ -181,9 +182,7 @@ func TestNextPrimaryRepeatsAFailedTestRestore(t *testing.T) {
 // deletes old objects cannot destroy it. The database must stay restorable even while such an upload fails.
 func TestRenewed(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
 		w.commit()

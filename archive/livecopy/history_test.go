@@ -133,9 +133,7 @@ func TestFollowAfterTakeover(t *testing.T) {
 // that epoch has no commit yet. It does not switch back after a restart, even if only the other store is
 // reachable.
 func TestFollowTwoHistories(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, commits := range []int{0, 1} {
 		abandoned := newWorld(t, store.NewMemory(nil))
 		abandoned.step()
@@ -216,9 +214,7 @@ func TestFollowLitestreamReinitialized(t *testing.T) {
 //   - While the stale destination does not respond, new commits must still arrive. Promoting the replica to a
 //     writable database must succeed, with a warning.
 func TestFollowSilentDestination(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	live := store.NewMemory(nil)
 	w := newWorld(t, live)
 	_, stale := w.fork()
@@ -257,9 +253,7 @@ func TestFollowSilentDestination(t *testing.T) {
 // If one archive destination responds to polls but its downloads hang, the follower downloads from the other
 // destination.
 func TestFollowStalledDownload(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newWorld(t, store.NewMemory(nil))
 	w.step()
 	_, stalling := w.fork()

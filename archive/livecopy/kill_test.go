@@ -37,9 +37,7 @@ func TestMain(m *testing.M) {
 // goes back to an earlier commit. A new follower resumes from the files left behind and reaches the newest
 // commit.
 func TestFollowKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("kills a process repeatedly")
-	}
+	testenv.Extended(t, "kills a process repeatedly")
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)
 	testenv.Must(t, err)

@@ -60,9 +60,7 @@ func damages(rng *rand.Rand, good []byte) map[string][]byte {
 // either the correct database or an error, and Check must report the damage. Check is allowed to miss the
 // deletion of an object listed in the undetectable map.
 func TestEveryDamageIsTold(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	st := store.NewMemory(nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // encrypted returns a store that encrypts with a new key.
@@ -29,9 +30,7 @@ func encrypted(t *testing.T, st store.Store) store.Store {
 // Flipping a bit in an encrypted object never makes a restore return wrong data. The test tries about 50
 // positions in each object.
 func TestDamageOfAnEncryptedArchiveIsTold(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	m := store.NewMemory(nil)
 	st := encrypted(t, m)
 	w := archivetest.Build(t, st, "app", twoEpochs)

@@ -214,9 +214,7 @@ func TestFileOnAFullDisk(t *testing.T) {
 
 // A file restored by File survives a power loss, regardless of which unsynced writes reached the disk.
 func TestFileSurvivesPowerLoss(t *testing.T) {
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	testenv.Extended(t, "mounts a file system")
 	if why := testcluster.DiskMissing(); why != "" {
 		testenv.Missing(t, testenv.Loop, "%s", why)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -129,9 +130,7 @@ func TestCheckComparesObjects(t *testing.T) {
 }
 
 func TestManySegments(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	many := 2000
 	if os.Getenv("LSNODE_LONG") != "" {
 		many = 100_000

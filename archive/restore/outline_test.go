@@ -93,9 +93,7 @@ func (b *busyArchive) work() {
 // PlanNewest must return the same plan as Source.Plan while listing far fewer objects. This must hold as the
 // archive grows, changes epochs and loses objects.
 func TestPlanFromOutline(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates a long run of the archiver")
-	}
+	testenv.Extended(t, "simulates a long run of the archiver")
 	seed := testenv.Seed(t)
 	b := &busyArchive{t: t, rng: rand.New(rand.NewPCG(seed, 0)), st: store.NewMemory(nil)}
 	b.begin()

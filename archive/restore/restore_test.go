@@ -21,6 +21,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -324,9 +325,7 @@ func TestRestoreLargeObjects(t *testing.T) {
 
 // A restore's memory use stays far below the size of the database.
 func TestRestoreInBoundedMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("restores a large database")
-	}
+	testenv.Extended(t, "restores a large database")
 	const pageSize, pages = 4096, 40_000
 	st, err := dir.New(t.TempDir(), nil)
 	if err != nil {

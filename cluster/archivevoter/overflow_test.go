@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -19,9 +20,7 @@ import (
 // checks that the state is split into pieces when it outgrows one object. A mere lease renewal must reuse the
 // pieces. The pieces must be deleted once the state is small again.
 func TestLargeRecord(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes a large record")
-	}
+	testenv.Extended(t, "writes a large record")
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
 		beside := func() (keys string) {

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -289,9 +290,7 @@ func TestFencedClaimIsOver(t *testing.T) {
 // Votes and lease renewals are recorded by writing to object storage. TestLostAnswers checks that they succeed
 // if the write went through but its response was lost, and fail if it never went through.
 func TestLostAnswers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	st := store.NewMemory(nil)
 	p := newPair(t, st)
 	lost := errors.New("connection reset")
@@ -343,9 +342,7 @@ func TestBothWrite(t *testing.T) {
 // The archive voter remembers its past votes in its stored Record. TestLostRecord checks that vote requests
 // fail with ErrLost once the Record is deleted or replaced with an older version.
 func TestLostRecord(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, tt := range []struct {
 		name string
 		harm func(st *store.Memory, old []byte) error

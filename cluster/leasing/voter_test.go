@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/internal/sys/durable/durabletest"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func open(t *testing.T, dir string) *Voter {
@@ -74,9 +75,7 @@ func TestPromiseThatCantBeKeptIsNotGiven(t *testing.T) {
 //   - The voter has granted a lease, and waits for that lease to expire.
 //   - The voter is itself primary, and waits until its databases are fenced (read-only).
 func TestRequestIsHeld(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	v := open(t, t.TempDir())
 	began := clock.Now()
 	v.Renew(1, 200*time.Millisecond)

@@ -39,9 +39,7 @@ func run(t *testing.T, command string) {
 
 // twoHosts returns two hosts connected by a veth pair.
 func twoHosts(t *testing.T) (a, b host) {
-	if testing.Short() {
-		t.Skip("creates network namespaces")
-	}
+	testenv.Extended(t, "creates network namespaces")
 	testenv.Tool(t, "ip")
 	if out, err := exec.Command("unshare", "--net", "--mount", "true").CombinedOutput(); err != nil {
 		testenv.Missing(t, testenv.Root, "create a network namespace: %v: %s", err, out)

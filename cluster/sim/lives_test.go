@@ -3,6 +3,8 @@ package sim
 import (
 	"strings"
 	"testing"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // lifeRules selects safety rules to disable in the simulation of several clusters that share one archive. The
@@ -46,9 +48,7 @@ func (c *lifeCounts) add(d lifeCounts) {
 // Meanwhile the clusters fail over, add members, rotate tokens and undergo "lsnode recover". A restore must
 // yield an unbroken chain of commits, and no failover may lose an acknowledged commit.
 func TestOneArchiveOneLife(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	var total lifeCounts
 	seeds := schedules(t, 200)

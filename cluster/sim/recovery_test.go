@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // recoveryRules selects bugs to inject into the simulation of "lsnode recover", which makes one host the only
@@ -45,9 +46,7 @@ type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again in
 //
 // In the end, a single cluster must remain, and it must own the archive.
 func TestDroppedHostsReturn(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	var total recoveryCounts
 	seeds := schedules(t, 200)

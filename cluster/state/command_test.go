@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // mustApply applies commands and fails the test if one is rejected.
@@ -213,9 +215,7 @@ func TestHistoryIsBounded(t *testing.T) {
 // The history of primaries stays small enough to send in one network message, even with thousands of databases.
 // With 3,000 databases and 30 promotions, its JSON must fit in 3 MiB.
 func TestManyDatabases(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	s := mustApply(t, cluster(t))
 	for range 30 {
 		start := map[string]Position{}

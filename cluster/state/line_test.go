@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -160,9 +161,7 @@ func TestNotBegunYet(t *testing.T) {
 // Cut truncates a log after a failover. The truncated log must be empty or end with a commit that survived the
 // failover, and no surviving commit may be cut off. The test tries many logs of three commits each.
 func TestCutIsOnLine(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	var all []Position
 	for epoch := uint64(1); epoch <= 8; epoch++ {
 		for _, txid := range []uint64{0, 9, 10, 11, 24, 25, 26} {

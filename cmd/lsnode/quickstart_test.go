@@ -16,14 +16,13 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/ports"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // The commands of docs/quick-start.md succeed and print the lines shown after them. They run in one shell
 // without pauses, as if the user had pasted them. The test substitutes the binary and free ports.
 func TestQuickStart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
+	testenv.Extended(t, "starts a cluster")
 	page, err := os.ReadFile("../../docs/quick-start.md")
 	if err != nil {
 		t.Fatal(err)

@@ -17,9 +17,7 @@ import (
 // Every command, including a health check, runs the initializers of all packages. The test limits their allocations, which
 // do not depend on the machine's load.
 func TestPackageInitializersAllocateLittle(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds the binary")
-	}
+	testenv.Extended(t, "builds the binary")
 	const limit = 300 << 10
 	binary, err := testcluster.Build(t.Context(), "../..")
 	testenv.Must(t, err)

@@ -78,9 +78,7 @@ func checkRecord(t *testing.T, db, record string) oracle.Found {
 }
 
 func TestWritersAndReaders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	testenv.Tool(t, "sqlite3", "python3")
 	db, record := bank(t)
 	hold := start(t, "hold", "--db", db)
@@ -129,9 +127,7 @@ func TestKilledWriterGoesOn(t *testing.T) {
 // transactions and reverted data. A comparison with the writer's log of commits detects missing, unexpected and
 // altered rows.
 func TestDamageIsSeen(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for name, damage := range map[string]string{
 		"money":   "UPDATE account SET balance=balance+1 WHERE id=1",
 		"torn":    "UPDATE last SET seq=seq+1",
@@ -176,9 +172,7 @@ func TestDamageIsSeen(t *testing.T) {
 }
 
 func TestReadonlyIsToldApart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	db, record := bank(t)
 	if _, err := start(t, "bank", "--db", db, "--oracle", record, "--count", "5").Wait(); err != nil {
 		t.Fatal(err)
@@ -222,9 +216,7 @@ func fence(t *testing.T, db string, mark byte) {
 }
 
 func TestProber(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	db, _ := bank(t)
 	notes := filepath.Join(t.TempDir(), "windows")
 	p := start(t, "prober", "--db", db, "--intervals", notes, "--every", "1ms")
@@ -423,9 +415,7 @@ func TestDigest(t *testing.T) {
 }
 
 func TestStampAndWatch(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	db, _ := bank(t)
 	c, err := Open(db, Settings{})
 	if err != nil {

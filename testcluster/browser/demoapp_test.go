@@ -16,9 +16,7 @@ import (
 )
 
 func TestDemoPageKeepsTypedTextWhileItUpdates(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds a binary")
-	}
+	testenv.Extended(t, "builds a binary")
 	dir := t.TempDir()
 	if out, err := exec.Command("go", "build", "-C", "../..", "-o", dir, "./deploy/demo-app").CombinedOutput(); err != nil {
 		t.Fatalf("build the demo application: %v: %s", err, out)

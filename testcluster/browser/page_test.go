@@ -41,9 +41,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, nodes int, args ...string) *fixture {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("real processes take their time")
-	}
+	testenv.Extended(t, "runs real processes")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	t.Cleanup(cancel)
 	s := &fixture{t: t, ctx: ctx, banks: map[*testcluster.Node]*app.Child{}}

@@ -12,7 +12,7 @@
 // TestOverride, also in the long tier, follows docs/compose.md on hosts that each have their own Docker engine.
 // It needs root, and downloads Compose, ntfy and Syncthing from Debian 13 without installing them.
 //
-// The tests are skipped with -short, or if Docker or Docker Compose is unavailable.
+// The tests are skipped in the default tier, or if Docker or Docker Compose is unavailable.
 //
 // # What TestOverride covers
 //

@@ -8,15 +8,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // module creates a Go module with one command, ./say, that prints the given word. It returns the module's
 // directory.
 func module(t *testing.T, word string) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("builds binaries")
-	}
+	testenv.Extended(t, "builds binaries")
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "go.mod"), "module example.com/said\n\ngo 1.27\n")
 	write(t, filepath.Join(dir, "say", "word.txt"), word)

@@ -80,9 +80,7 @@ func needFeatures(t *testing.T) {
 // startCluster starts a cluster whose first node is the primary, and returns it with its token. It creates a separate
 // database for each way of sending SQL that the tests cover.
 func startCluster(t *testing.T, o testcluster.Options) (_ *testcluster.Cluster, token string) {
-	if testing.Short() {
-		t.Skip("starts a cluster")
-	}
+	testenv.Extended(t, "starts a cluster")
 	testenv.Tool(t, "sqlite3")
 	o.Dir, o.Accounts, o.Databases = t.TempDir(), 2, []string{interleavedDatabase}
 	// The one-minute --sql-idle and --sql-time limits keep lsnode from aborting transactions on a slow machine.

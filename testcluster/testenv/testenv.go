@@ -47,7 +47,7 @@ func ByTier[T any](byDefault, extended, long T) T {
 	switch {
 	case Long():
 		return long
-	case ci() && !testing.Short():
+	case ci():
 		return extended
 	}
 	return byDefault
@@ -68,7 +68,7 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
-// Quick reports whether the default tier is selected, with or without -short.
+// Quick reports whether the default tier is selected.
 func Quick() bool { return ByTier(true, false, false) }
 
 // Extended skips the test in the default tier. The reason says what makes the test slow.

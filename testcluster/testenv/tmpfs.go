@@ -10,9 +10,7 @@ import (
 // Tmpfs mounts an empty file system of the given size at dir until the test ends, and returns dir. It needs root.
 func Tmpfs(t testing.TB, dir string, bytes int64) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	Extended(t, "mounts a file system")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -119,7 +119,7 @@ func (o *options) runTest(ctx context.Context, t test, limit time.Duration, vari
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, t.binary, "-test.run=^"+t.name+"$", "-test.failfast", fmt.Sprint("-test.short=", o.short))
+	cmd := exec.CommandContext(ctx, t.binary, "-test.run=^"+t.name+"$", "-test.failfast")
 	cmd.Dir, cmd.WaitDelay, cmd.SysProcAttr = t.dir, o.grace, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+temp, "GOFLAGS="+t.goFlags, variable)
 	out, err := cmd.CombinedOutput()

@@ -25,7 +25,7 @@ import (
 type options struct {
 	since, with, run string
 	files            regexp.Regexp
-	all, short       bool
+	all              bool
 	grace            time.Duration
 }
 
@@ -49,7 +49,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.TextVar(&o.files, "files", regexp.MustCompile(""), "mutate only the files whose names match this `regexp`")
 	flags.StringVar(&o.with, "with", "", "also run the tests of these comma-separated `packages`")
 	flags.StringVar(&o.run, "run", ".", "run only the top-level tests that match this `regexp`")
-	flags.BoolVar(&o.short, "short", false, "pass -short to the tests")
 	flags.DurationVar(&o.grace, "grace", 10*time.Second, "a test times out after five times its normal duration plus this")
 	if err := flags.Parse(args); err != nil || flags.NArg() == 0 {
 		flags.Usage()

@@ -352,9 +352,7 @@ func fillDisk(t testing.TB, dir string, leave int64) (free func()) {
 // On a full disk Apply fails, readers see no partial transaction, and applying resumes once there is space.
 // The test covers failures in both the WAL and the wal-index.
 func TestFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	dir := smallDisk(t, "8m")
 	s, first := newSource(t, 512, "create table t(k integer primary key, v)")
 	c := open(t, create(t, dir, first), nil)

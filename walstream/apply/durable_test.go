@@ -56,9 +56,7 @@ func (g *fakeLog) check() {
 
 // No frame is checkpointed before its transaction is durable in the log.
 func TestCheckpointWaitsForLog(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	rng := seeded(t)
 	s, first := newSource(t, 1024, ledgerTables...)
 	g := &fakeLog{}

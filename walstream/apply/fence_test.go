@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -131,9 +132,7 @@ func TestFenceRefusesWrites(t *testing.T) {
 
 // Fence lets an open write transaction finish, waiting for it until the context is done.
 func TestFenceWaitsForWriter(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	path := newAppDatabase(t)
 	w := newWriter(t, path)
 	w.try(t, "begin immediate")

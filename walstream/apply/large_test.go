@@ -61,9 +61,7 @@ func TestLockBytePage(t *testing.T) {
 // A very large transaction is streamed page by page, and none of it is visible before the last page is
 // written.
 func TestApplyLarge(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	s, first := newSource(t, 4096, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)
 	stop := c.run(t)

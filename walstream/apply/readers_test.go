@@ -143,9 +143,7 @@ func repeat(path, script, timeout string, gap time.Duration, right func(string, 
 // A long-running reader neither blocks replication nor loses its snapshot. The WAL shrinks again after it
 // finishes.
 func TestLongReader(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	rng := seeded(t)
 	s, first := newSource(t, 1024, ledgerTables...)
 	c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) { c.CheckpointFrames = 100 })

@@ -15,7 +15,7 @@ import (
 const bigInsert = `with recursive n(i) as (select 1 union all select i+1 from n where i<2000)
 	insert into t select null, hex(randomblob(150)) from n`
 
-// Inserts, updates, deletes, schema changes and VACUUM replicate correctly at every page size. With -short,
+// Inserts, updates, deletes, schema changes and VACUUM replicate correctly at every page size. By default,
 // only the smallest and largest sizes are tested.
 func TestApplyPageSizes(t *testing.T) {
 	sizes := []int{512, 1024, 2048, 4096, 8192, 16384, 32768, 65536}

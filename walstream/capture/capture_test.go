@@ -13,16 +13,10 @@ import (
 // long reports whether LSNODE_LONG enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") != "" }
 
-// scale chooses the size of a workload. It returns the second argument if LSNODE_LONG is set. Otherwise it
-// returns the first argument, halved with -short.
+// scale chooses the size of a workload. It returns full in the long tier, normal in the extended tier, and half of
+// normal by default.
 func scale(normal, full int) int {
-	switch {
-	case long():
-		return full
-	case testing.Short():
-		return normal / 2
-	}
-	return normal
+	return testenv.ByTier(normal/2, normal, full)
 }
 
 func newSeed(t testing.TB) int64 {
@@ -31,9 +25,7 @@ func newSeed(t testing.TB) int64 {
 
 // A mixed workload is captured byte for byte under various SQLite settings.
 func TestMixed(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, c := range []struct {
 		name   string
 		pragma string

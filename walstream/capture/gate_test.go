@@ -100,9 +100,7 @@ func runGateProcess(spec string) error {
 
 // The application continues, and capture misses nothing, if a process is killed or suspended while it holds a gate.
 func TestGateHolderDiesOrIsSuspended(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, moment := range []string{"armed", "paused"} {
 		for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
 			t.Run(moment+" "+signal.String(), func(t *testing.T) {

@@ -80,9 +80,7 @@ func TestRestartIsDueIfWriterOutrunsCapture(t *testing.T) {
 
 // A gate opens again if the transaction that would close it becomes huge, and is not armed again for it.
 func TestHugeTransactionStartsNoPause(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w, commit, run := newImport(t, "pragma wal_autocheckpoint=0")
 	commit(250)
 	due, err := w.c.RestartDue(t.Context(), func() { commit(200) })

@@ -96,9 +96,7 @@ func TestSnapshotDuringWriteTransaction(t *testing.T) {
 
 // A pause ends by itself if capture hangs. The delayed transaction succeeds, and capture's read lock survives.
 func TestPauseExpires(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newRebasedFixture(t, nil)
 	ok, err := w.c.Pause(t.Context(), func() {
 		shell(t, w.path, "pragma busy_timeout=0", "begin", "select count(*) from log", "insert into log values(1)", "commit",
@@ -114,9 +112,7 @@ func TestPauseExpires(t *testing.T) {
 // The function capture.Uncaptured counts the commits that have not been shipped yet. It must not fail while an
 // application repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
 	w.awaitCaptured()

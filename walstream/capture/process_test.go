@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -151,9 +152,7 @@ func runCaptureProcess(path string) error {
 // restarting the WAL. No commit may be lost. Each new subprocess catches up either from the WAL (Resume) or by
 // comparing all pages (Rebase).
 func TestKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	path := newDatabase(t)
 	seed := newSeed(t)
 	rnd := rand.New(rand.NewSource(seed))
@@ -215,9 +214,7 @@ func TestKilled(t *testing.T) {
 // Commits made while capturing is stopped are shipped when it starts again. They are read from the WAL if
 // possible, and otherwise found by comparing pages.
 func TestAway(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, c := range []struct {
 		name   string
 		script []string

@@ -234,9 +234,7 @@ func TestLarge(t *testing.T) {
 
 // A long-running reader does not prevent capture, and the WAL shrinks after the reader finishes.
 func TestForeignReader(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	path := newDatabase(t)
 	w := newFixture(t, path)
 	w.start(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 50, 200 })
@@ -356,9 +354,7 @@ func TestNextEpoch(t *testing.T) {
 
 // Many databases can share one Watcher, and each is captured without waiting for a poll.
 func TestManyDatabases(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	watcher, err := filewatch.NewWatcher()
 	if err != nil {
 		t.Fatal(err)

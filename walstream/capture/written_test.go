@@ -22,9 +22,7 @@ import (
 // The test then calls Ignore, which tells the Capture to tolerate those pages. After that, the commit must be
 // shipped if and only if it changed none of them.
 func TestOlderCopyPutBack(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	const other = "insert into log values(1)"
 	for _, file := range []struct {
 		pages  int // number of pages that differ between the database and its older copy
@@ -185,9 +183,7 @@ func TestOlderPageAfterCheckpoint(t *testing.T) {
 
 // A -wal file inflated by one large transaction shrinks again while the application keeps writing.
 func TestLongWALIsCut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.Poll = 20 * time.Millisecond })
 	// Capture may cut the WAL as soon as the commits end, so a reader pins it until it has been measured.

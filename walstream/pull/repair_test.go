@@ -80,9 +80,7 @@ func TestRepairSendsWhatDiffers(t *testing.T) {
 }
 
 func TestRepairOfAnotherSize(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	r := wiretest.Seeded(t)
 	for _, test := range []struct {
 		name      string
@@ -112,9 +110,7 @@ func TestRepairOfAnotherSize(t *testing.T) {
 }
 
 func TestSeedingSurvivesInterruptions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	r := wiretest.Seeded(t)
 	const pages = 8_000
 	db := newMemDB(r, 512, pages)
@@ -196,9 +192,7 @@ func damage(t *testing.T, r *mathrand.Rand, dir string) {
 // Fetching a whole database completes even though the server's snapshots keep expiring and the database
 // changes between them.
 func TestSnapshotsExpireAndSeedingGoesOn(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, 4096, 4000)
 	opened := 0
@@ -304,9 +298,7 @@ func TestPageSizeChanged(t *testing.T) {
 }
 
 func TestRepairsAreLimited(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, 4096, 10)
 	entered, leave := make(chan struct{}), make(chan struct{})

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
@@ -318,9 +319,7 @@ func TestBrokenConnectionWithinLargeTransaction(t *testing.T) {
 }
 
 func TestStalledPeersAreDropped(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	r := wiretest.Seeded(t)
 	log := wiretest.NewMemLog("db")
 	for i := walstream.TXID(1); i <= 100; i++ {

@@ -12,6 +12,7 @@ import (
 
 	_ "github.com/mattn/go-sqlite3"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -53,9 +54,7 @@ func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapsh
 // copy spans several snapshots. After the writes stop, fetching the pages that differ makes the replica equal
 // to the database.
 func TestSeedFromLiveSQLite(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
 	app, err := sql.Open("sqlite3", "file:"+path+"?_journal_mode=WAL&_busy_timeout=5000")

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -60,9 +61,7 @@ func query(t *testing.T, image []byte, statement string) string {
 
 // A snapshot is unaffected by later commits, checkpoints and WAL restarts.
 func TestSnapshotStays(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, c := range []struct {
 		name   string
 		before string // SQL to run just before the snapshot is taken
@@ -156,9 +155,7 @@ func tearIndex(t *testing.T, db *sqlitedb.DB) {
 
 // Header fails on a torn wal-index, and Recover repairs it.
 func TestRecover(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	path := newDatabase(t)
 	db := open(t, path)
 	shell(t, path, "insert into t values(1,1)")
@@ -180,9 +177,7 @@ func TestRecover(t *testing.T) {
 
 // RecentSnapshot always sees a consistent commit, despite concurrent commits, checkpoints and WAL restarts.
 func TestLookIsWhole(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	path := newDatabase(t, "create table u(v)", "insert into t values(1,0)", "insert into u values(0)")
 	db := open(t, path)
 	stop := make(chan struct{})

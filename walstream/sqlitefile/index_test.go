@@ -7,15 +7,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // The wal-index describes the same frames as the WAL that SQLite wrote. This also holds when the wal-index
 // spans several blocks, and after a WAL restart.
 func TestIndexAgreesWithWAL(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for size, rows := range map[string]int{"512": 6000, "4096": 6000, "65536": 300} {
 		t.Run(size, func(t *testing.T) {
 			f := openFiles(t, size)

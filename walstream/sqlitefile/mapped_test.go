@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // mappedIndex returns a wal-index with one frame.
@@ -62,9 +64,7 @@ func TestTruncatedIndexReturnsErrors(t *testing.T) {
 }
 
 func TestFrozenIndexDoesNotBlockGarbageCollection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	testenv.Extended(t, "mounts a file system")
 	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	const script = `command -v fsfreeze && truncate -s 16M "$1" && mkfs.ext4 -q "$1" && mount -o loop "$1" "$2"`
 	if out, err := exec.Command("sh", "-c", script, "sh", image, dir).CombinedOutput(); err != nil {

@@ -78,7 +78,7 @@ func ship(t *testing.T, w *sqlitefile.Writer, pageSize int, old, now []byte) {
 // into the test must be able to read the result.
 func TestWriterPageSizes(t *testing.T) {
 	sizes := []string{"512", "1024", "4096", "65536"}
-	if testing.Short() {
+	if testenv.Quick() {
 		sizes = []string{"4096"}
 	}
 	for _, size := range sizes {

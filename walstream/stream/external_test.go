@@ -194,9 +194,7 @@ func TestKeysAreRotated(t *testing.T) {
 }
 
 func TestExternalNATSGoneAndBack(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	s := natsServer(t, -1)
 	url := s.ClientURL()
 	port := s.Addr().(*net.TCPAddr).Port

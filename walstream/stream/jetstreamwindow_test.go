@@ -21,9 +21,7 @@ func forEachOrdering(t *testing.T, test func(*testing.T, []*server.Server, jetst
 		test(t, jetStreamServers(t, 1, server.Options{}), jetstream.StreamConfig{AllowBatchPublish: true})
 	})
 	t.Run("batched", func(t *testing.T) {
-		if testing.Short() {
-			t.Skip("too slow for -short")
-		}
+		testenv.Extended(t, "is slow")
 		test(t, jetStreamServers(t, 3, server.Options{}), jetstream.StreamConfig{Replicas: 3, AllowBatchPublish: true})
 	})
 }

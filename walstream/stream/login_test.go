@@ -17,6 +17,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
@@ -48,9 +49,7 @@ func write(t *testing.T, path, text string) string {
 // Replacing the NATS credentials file or nkey file takes effect without a restart, even if the new file
 // contains a different key.
 func TestLoginWithFiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	accounts := &server.MemAccResolver{}
 	if err := accounts.Store(account, accountJWT); err != nil {
 		t.Fatal(err)

@@ -57,10 +57,7 @@ func TestCrash(t *testing.T) {
 	for _, name := range []string{"a", "bb"} {
 		c.dbs[name] = &history{states: []dbState{{}}}
 	}
-	crashes := 150
-	if testing.Short() {
-		crashes = 30
-	}
+	crashes := testenv.ByTier(30, 150, 150)
 	for i := range crashes {
 		c.open(t)
 		if t.Failed() {

@@ -21,7 +21,7 @@ import (
 func TestFullDisk(t *testing.T) {
 	for _, pages := range []int{2, 600} {
 		steps := 40
-		if pages > 2 || testing.Short() {
+		if pages > 2 || testenv.Quick() {
 			steps = 9
 		}
 		for room := 0; room < pages*pageSize; room += pages * pageSize / steps {

@@ -56,10 +56,7 @@ func TestModel(t *testing.T) {
 	if seed == 0 {
 		seed = testenv.Seed(t)
 	}
-	steps := 400
-	if testing.Short() {
-		steps = 100
-	}
+	steps := testenv.ByTier(100, 400, 400)
 	m := &model{rnd: newRand(t, seed), dir: t.TempDir(), dbs: map[string]*timeline{}}
 	m.o.SegmentSize = []int64{3 << 10, 20 << 10, 600 << 10}[m.rnd.IntN(3)]
 	m.log = openLog(t, m.dir, m.o)

@@ -16,6 +16,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/azure"
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
 	"github.com/lsnode/lsnode/archive/store/storetest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestMain clears the Azure environment variables and sets the fake server's credentials, so that the host's
@@ -79,9 +80,7 @@ func open(t *testing.T, o azure.Options) *azure.Store {
 }
 
 func TestConformance(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for name, fake := range map[string]*azuretest.Server{"Now": azuretest.New(), "Before2026": azuretest.New()} {
 		fake.Old, fake.Page = name != "Now", 1000
 		t.Run(name, func(t *testing.T) {

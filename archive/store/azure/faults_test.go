@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/azure"
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // interceptor sees each request before the fake server, and returns true if it has handled the request.
@@ -54,9 +55,7 @@ func content(t *testing.T, s store.Store, key string) ([]byte, error) {
 // The store retries server errors and throttling, but not errors such as denied access. It returns each error
 // as a single line that wraps the matching error of package store, if there is one.
 func TestErrorClasses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, tt := range []struct {
 		status   int
 		code     string

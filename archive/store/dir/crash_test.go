@@ -179,9 +179,7 @@ func TestForeign(t *testing.T) {
 
 // Put fails on a full disk and leaves no files behind.
 func TestFull(t *testing.T) {
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	testenv.Extended(t, "mounts a file system")
 	if os.Getuid() != 0 {
 		testenv.Missing(t, testenv.Root, "needs root to mount a small file system")
 	}
@@ -205,9 +203,7 @@ func TestFull(t *testing.T) {
 
 // A process killed during Put leaves either a complete object or none.
 func TestKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	if root := os.Getenv("LSNODE_TEST_DIR"); root != "" {
 		s, err := dir.New(root, nil)
 		for err == nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/storetest"
 	"github.com/lsnode/lsnode/testcluster/s3server"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // cloudStorage emulates Google Cloud Storage as documented. A write can be conditional only on the object's
@@ -152,9 +153,7 @@ func signedForGoogle(r *http.Request) bool {
 
 // TestCloudStorage runs the conformance suite against the Google Cloud Storage emulation.
 func TestCloudStorage(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	storetest.Run(t, func(t *testing.T) (first, second store.Store) {
 		fake := httptest.NewServer(&cloudStorage{objects: map[string]cloudObject{}})
 		t.Cleanup(fake.Close)
@@ -174,9 +173,7 @@ func TestCloudStorage(t *testing.T) {
 // Google Cloud Storage needs its own headers for conditional writes. CheckRace must pass even on a new client
 // that has not yet recognized the server as Google's.
 func TestCloudStorageRaceFirst(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	fake := httptest.NewServer(&cloudStorage{objects: map[string]cloudObject{}})
 	defer fake.Close()
 	if err := store.CheckRace(t.Context(), open(t, options(fake.URL))); err != nil {

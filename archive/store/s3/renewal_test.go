@@ -48,9 +48,7 @@ const (
 )
 
 func TestUnansweredRequestForCredentialsIsRepeated(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for name, c := range map[string]struct {
 		keys        string
 		sendsHeader bool
@@ -94,9 +92,7 @@ func TestUnansweredRequestForCredentialsIsRepeated(t *testing.T) {
 }
 
 func TestLimitOfRenewalsSparesSlowDownloads(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	const size = 12
 	bucket := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", fmt.Sprint(size))

@@ -2,7 +2,6 @@ package s3_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"strings"
@@ -34,7 +33,7 @@ func run(m *testing.M) int {
 			return 1
 		}
 	}
-	if flag.Parse(); testing.Short() || testenv.Quick() {
+	if testenv.Quick() {
 		return m.Run() // serverEndpoint skips the tests that need a server.
 	}
 	dir, err := os.MkdirTemp("", "s3-*")
@@ -61,9 +60,6 @@ var buildErr error
 // serverEndpoint returns the URL of the shared S3 server. If there is none, it skips the test.
 func serverEndpoint(t *testing.T) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs an S3 server")
-	}
 	testenv.Extended(t, "compiles an S3 server")
 	if buildErr != nil {
 		testenv.Missing(t, testenv.Tools, "needs an S3 server: %v", buildErr)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 const segment = "app/0000000000000005/0000/0000000000000001-0000000000000001.ltx"
@@ -27,9 +28,7 @@ const segment = "app/0000000000000005/0000/0000000000000001-0000000000000001.ltx
 // Reading an object that was modified, truncated, extended or swapped for another fails with ErrDamaged and
 // never returns wrong content.
 func TestDamage(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	rng := seeded(t)
 	keys, m := newKeys(t), store.NewMemory(nil)
 	s := sealed.New(m, keys)

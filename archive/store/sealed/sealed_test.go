@@ -52,9 +52,7 @@ func newKeys(t testing.TB) *sealed.Keys {
 }
 
 func TestConformance(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	keys := newKeys(t)
 	t.Run("Memory", func(t *testing.T) {
 		storetest.Run(t, func(*testing.T) (first, second store.Store) {
@@ -115,9 +113,7 @@ func seeded(t testing.TB) *rand.Rand {
 
 // Random ranges of objects of various sizes decrypt correctly, and the age library can decrypt each object.
 func TestRanges(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	rng := seeded(t)
 	recipient, file := newKey(t)
 	other, _ := newKey(t)

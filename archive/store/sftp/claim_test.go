@@ -16,9 +16,7 @@ import (
 // it. It returns a store to test, the other writer's lock, and the directory that both use.
 func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts an SSH server")
-	}
+	testenv.Extended(t, "starts an SSH server")
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
 		testenv.Missing(t, testenv.Tools, "%v", err)

@@ -25,13 +25,11 @@ func TestAnchored(t *testing.T) {
 	storetest.RunAnchored(t, o.Path, open(t, o))
 }
 
-// serve starts an SSH server that runs command as its SFTP subsystem. It skips the test with -short or if
+// serve starts an SSH server that runs command as its SFTP subsystem. It skips the test in the default tier, or if
 // no SSH server is installed.
 func serve(t *testing.T, command string) *sshserver.Server {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts an SSH server")
-	}
+	testenv.Extended(t, "starts an SSH server")
 	s, err := sshserver.Start(t.TempDir(), command)
 	if errors.Is(err, sshserver.ErrMissing) {
 		testenv.Missing(t, testenv.Tools, "%v", err)

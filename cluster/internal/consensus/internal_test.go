@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/internal/sys/notify"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // concatMachine is a state machine whose state is the concatenation of its commands.
@@ -97,9 +98,7 @@ func testRestartFromSnapshot(t *testing.T) {
 }
 
 func TestRestoreIsBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	machine := &concatMachine{text: "kept"}
 	endless := io.NopCloser(io.LimitReader(zeros{}, maxSnapshot+10))
 	if err := (&fsm{machine: machine}).Restore(endless); err == nil || machine.text != "kept" {

@@ -77,9 +77,7 @@ func openAlone(ctx context.Context, t *testing.T, dir string) (*consensus.Consen
 
 // After SIGKILL at a random moment, every acknowledged command is present exactly once and in order.
 func TestKilledWhileApplying(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	seed := testenv.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -88,9 +88,7 @@ type node struct {
 }
 
 func newWorld(t *testing.T) *world {
-	if testing.Short() {
-		t.Skip("runs a real Raft cluster")
-	}
+	testenv.Extended(t, "runs a real Raft cluster")
 	return &world{
 		t: t, heartbeat: 400 * time.Millisecond, token: secure.NewToken(), dirs: make(map[string]string),
 		addresses: make(map[string]string),

@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // longestOutage cuts the link between the two hosts just as the primary resigns, and returns the longest time
@@ -39,9 +41,7 @@ func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Du
 // a primary promptly, even if each election is slow. This works because a host backs off when the store shows
 // that its peer is being elected.
 func TestElectionsAreLeftAlone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs long schedules")
-	}
+	testenv.Extended(t, "runs long schedules")
 	const limit, seeds = 10 * time.Second, 60
 	for _, closing := range []time.Duration{0, 700 * ms, 1500 * ms} {
 		var with, without time.Duration

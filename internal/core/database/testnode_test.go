@@ -51,9 +51,7 @@ type testNode struct {
 // newTestNode opens a test node in its own temporary directory.
 func newTestNode(t *testing.T) *testNode {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("runs real capture and replication beside application processes")
-	}
+	testenv.Extended(t, "runs real capture and replication beside application processes")
 	dir := t.TempDir()
 	s := &testNode{t: t, dir: dir, path: filepath.Join(dir, "app.db")}
 	s.open()

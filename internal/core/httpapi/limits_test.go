@@ -19,6 +19,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/sys/listener/listenertest"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -39,9 +40,7 @@ func (r *countingBody) Read(p []byte) (int, error) {
 
 // The server neither buffers an oversized body nor reads it to the end.
 func TestBodiesAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	const size = 1 << 30
 	b := &fakeBackend{wait: func(context.Context, string, walstream.Position) error { return nil }}
 	read := make(chan int64, 1)
@@ -94,9 +93,7 @@ func TestBodiesAreBounded(t *testing.T) {
 // A client that sends its request slowly, or sends nothing, is disconnected after the read timeout and does
 // not block other clients meanwhile.
 func TestSlowRequestsAreCutOff(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel() // runs in parallel because it spends seconds waiting for the read timeout
 	s := New(Config{Backend: &fakeBackend{}, Tokens: clusterTokens(testToken), Logger: slog.New(slog.DiscardHandler)})
 	s.readTimeout = 3 * time.Second
@@ -162,9 +159,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 // Garbage and ambiguous requests of the kind used for request smuggling get an error response or none.
 func TestMalformedRequests(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	b := &fakeBackend{}
 	c, stop := start(t, Config{Backend: b})
 	auth := "Authorization: Bearer " + testToken + "\r\n"

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -439,9 +440,7 @@ func TestWaitsAreBounded(t *testing.T) {
 
 // The timeout for reading a request must not cancel a request that is waiting for a commit.
 func TestWaitOutlastsTheReadTimeout(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	const timeout = 2 * time.Second // long enough to read a request on a busy machine
 	b := &fakeBackend{wait: func(ctx context.Context, _ string, _ walstream.Position) error {
@@ -463,9 +462,7 @@ func TestWaitOutlastsTheReadTimeout(t *testing.T) {
 }
 
 func TestLargeRequestsAreCutOff(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	r, err := http.NewRequest("GET", "http://"+c.Address+"/livez", nil)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // testReadTimeout is long enough to read a request on a busy machine.
@@ -40,9 +41,7 @@ func startCountingServer(t *testing.T, h http.Handler) (c *api.Client, srv *http
 
 // A Syncer uses one connection for all syncs, even after a failed sync, and batches concurrent callers.
 func TestSyncer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	var fail error // error that the backend returns for a sync; set only while no sync is running
 	hold := make(chan struct{})
@@ -157,9 +156,7 @@ func TestSyncerWithEarlierVersion(t *testing.T) {
 
 // Sync times out if the node accepts the HTTP Upgrade to the sync protocol and then hangs.
 func TestSyncerOfHungNode(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c, _, _ := startCountingServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {

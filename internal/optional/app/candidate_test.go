@@ -49,9 +49,7 @@ func TestCandidateRankEligibilityAndCooldown(t *testing.T) {
 }
 
 func TestFailedStandbyIsEligibleAfterAWaitOrARestart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	f := newRestartFixture(t, func(c *config.Config) { c.ExecSupervise = true })
 	f.child.Restart(child.Program{Command: "exit 1"})
 	for i := range maxFailures {

@@ -14,9 +14,7 @@ import (
 )
 
 func TestDefaultCheckWithholdsRequestsOnlyOnEvidence(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for guessPatience")
-	}
+	testenv.Extended(t, "waits for guessPatience")
 	t.Parallel()
 	const silence, hangUp = -1, -2
 	for name, c := range map[string]struct {

@@ -93,9 +93,7 @@ func TestMaintenancePageUnderAVisitorsNameHoldsNoRequests(t *testing.T) {
 }
 
 func TestSlowPageUnderAVisitorsNameReleasesRequests(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for unknownPatience")
-	}
+	testenv.Extended(t, "waits for unknownPatience")
 	t.Parallel()
 	s := newNamedSite(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	s.startAgain(t)

@@ -46,9 +46,7 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 // work even if the application's SQLite authorizer denies all PRAGMA statements. The test also checks that the
 // SQLite extension lsnode.so does not query the node's role for these writes.
 func TestPragmasForbidden(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	node := &scriptedNode{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
 	startServer(t, node, path)
@@ -115,9 +113,7 @@ except Exception as e:
 `
 
 func TestConfirmedResetKeepsPythonsException(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a process")
-	}
+	testenv.Extended(t, "starts a process")
 	node := &scriptedNode{}
 	var waited atomic.Bool
 	node.onNextConfirm(func() error { waited.Store(true); return nil })

@@ -33,9 +33,7 @@ for step in sys.argv[4].split("; "):
 
 // The node confirms no commit, so a commit fails exactly if it waits.
 func TestTransactionLevelAppliesToItsTransactionOnly(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts many processes")
-	}
+	testenv.Extended(t, "starts many processes")
 	python, library := testenv.Python(t), installLibrary(t)
 	const (
 		unimportant = "BEGIN; SELECT lsnode_transaction_waits('no'); "

@@ -330,9 +330,7 @@ func TestNewDatabase(t *testing.T) {
 // Commits wait for replication even if the application has defined its own SQL function named lsnode_role,
 // which clashes with a function of lsnode.so.
 func TestLoadWithFunctionOfSameName(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	node := &scriptedNode{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
 	startServer(t, node, path)

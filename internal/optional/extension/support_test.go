@@ -73,9 +73,7 @@ func TestSecondConnectionIsRefusedOnlyIfItSharesAWritableFile(t *testing.T) {
 
 // Unlike the SQLite that this test links, the system's may return a path for such a database.
 func TestSharedDatabaseOfMemoryVFSIsAccepted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a process")
-	}
+	testenv.Extended(t, "starts a process")
 	const script = `
 import sqlite3, sys
 connections = [sqlite3.connect("file:/app?vfs=memdb&cache=shared", uri=True) for _ in range(2)]

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestRouting(t *testing.T) {
@@ -129,9 +131,7 @@ func TestLostBookmark(t *testing.T) {
 }
 
 func TestHeldWhileThereIsNoPrimary(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newFakeCluster(t, Rules{Hold: 20 * time.Second}, counter)
 	c := w.client()
 	c.do("n1", "POST", "/", "").want(t, 200, "n1 wrote 2")
@@ -212,9 +212,7 @@ func TestBrokenOff(t *testing.T) {
 // If the local application is down, reads go to the primary. If the primary's application is down too,
 // requests fail with 503.
 func TestApplicationNotUp(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newFakeCluster(t, Rules{Hold: 100 * time.Millisecond, Wait: time.Millisecond}, counter)
 	w.node("n2").app.Close()
 	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads 1")
@@ -250,9 +248,7 @@ func TestDeposedMeanwhile(t *testing.T) {
 // An application's 5xx response reaches the client even if the node has stopped being primary, and even if
 // the application has not read the entire request body.
 func TestFailureIsPassedOn(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, node := range []string{"n1", "n2"} {
 		for _, size := range []int{1, 20 << 20} {
 			var w *fakeCluster

@@ -223,9 +223,7 @@ func TestAbandonedSlowRepeatsNeitherPileUpNorDelayAHandover(t *testing.T) {
 }
 
 func TestSlowReadWithoutATurnGetsTheFollowersResponse(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a slow page")
-	}
+	testenv.Extended(t, "waits for a slow page")
 	s := newSlowSite(t, 20*time.Millisecond)
 	failed := s.repeat(t.Context())
 	s.statuses <- http.StatusGatewayTimeout

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // startPost sends the header of a POST to a node's proxy, and returns the connection for the body and the
@@ -73,9 +75,7 @@ func TestResponseDuringUpload(t *testing.T) {
 
 // If the application rejects an upload and closes the connection, the client gets that response and not a 502.
 func TestRejectedUpload(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, _ *http.Request) {
 			conn, _, err := http.NewResponseController(rw).Hijack()

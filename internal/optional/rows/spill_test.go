@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // spillEarly makes even small changes use temporary files, until the test ends.
@@ -21,9 +23,7 @@ func spillEarly(t *testing.T) {
 }
 
 func TestRandomSpilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	spillEarly(t)
 	runRandomHistory(t, *first)
 }
@@ -98,9 +98,7 @@ func liveHeap() int64 {
 // TestMemoryIsBounded checks that a large change is not held in memory. It updates rows whose keys total 20 MB.
 // When the first event is emitted, the live heap must have grown by at most 8 MiB.
 func TestMemoryIsBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, options := range []string{"", "WITHOUT ROWID"} {
 		w := newFixture(t, 4096)
 		w.must("CREATE TABLE t(k TEXT PRIMARY KEY, v) " + options)

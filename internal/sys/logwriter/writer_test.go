@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 var line = strings.Repeat("x", 1<<12) + "\n"
@@ -137,9 +139,7 @@ func (r *slowReader) Write(b []byte) (int, error) {
 
 // Write and Close still return if the destination is a pipe that is never read.
 func TestFullPipe(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	r, p, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

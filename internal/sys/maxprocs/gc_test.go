@@ -8,14 +8,14 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // PaceGC raises the GC percentage (GOGC) when garbage collections become frequent. It restores the default when
 // the heap grows large or the collections stop.
 func TestPaceGC(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
 	ctx, stop := context.WithCancel(t.Context())

@@ -35,9 +35,7 @@ func TestLoad(t *testing.T) {
 
 // An idle process drops to one processor and returns to all of them when it gets busy.
 func TestAdapt(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	// The default that adapt restores ignores the environment and the -cpu flag.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	runtime.SetDefaultGOMAXPROCS()
@@ -97,9 +95,7 @@ func TestCPUTime(t *testing.T) {
 // An overloaded scheduler must be detected. Many busy goroutines compete for one processor, so they have to
 // wait to run. The number of long waits must exceed the overload threshold, maxLate.
 func TestLate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(1)
 	before := late()

@@ -17,9 +17,7 @@ import (
 
 // During an outage of the store, a node gets a new replica and becomes primary. Its log starts after the archive's end.
 func TestPrimaryArchivesCommitsFromTheLogsOfItsPeers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newLife(t, time.Millisecond)
 		l.useArchive(false)

@@ -14,9 +14,7 @@ import (
 )
 
 func TestStoppedServiceOnThePrimaryIsAProblemUntilItAccepts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newLife(t, time.Millisecond)
 		applicationHost := l.net.Start("127.0.3.1")
@@ -52,9 +50,7 @@ func TestStoppedServiceOnThePrimaryIsAProblemUntilItAccepts(t *testing.T) {
 }
 
 func TestDeadApplicationBehindAWebServerIsAProblemUntilAWriteSucceeds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newLife(t, time.Millisecond)
 		l.base.Timing = "wan"

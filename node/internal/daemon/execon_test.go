@@ -23,9 +23,7 @@ func namedService(t *testing.T, name string) proxy.Route {
 
 // Each host runs two applications in services of their own, so the follower could serve every read.
 func TestFollowerServesReadsOnlyIfItsSettingsAllowIt(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	for name, c := range map[string]struct {
 		adjust func(*Config)
 		want   string // the host that serves the follower's reads

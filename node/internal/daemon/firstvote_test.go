@@ -43,11 +43,7 @@ func TestClusterSurvivesItsFirstHostOnceAllAreReady(t *testing.T) {
 		"archive":       func(l *life) { l.addHost(Config{}) },
 	} {
 		virtualtest.RunSub(t, name, func(t *testing.T) {
-			if name != "in turn" {
-				testenv.Extended(t, "starts a cluster")
-			} else if testing.Short() {
-				t.Skip("starts real nodes")
-			}
+			testenv.Extended(t, "starts a cluster")
 			l := newLife(t, 20*time.Millisecond)
 			if name == "archive" {
 				l.useArchive(true)

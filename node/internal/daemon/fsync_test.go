@@ -13,9 +13,7 @@ import (
 )
 
 func TestPowerFailureUndoesNoCommitThatHasLeftTheHost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	for name, c := range map[string]struct {
 		hosts           int
 		archive, synced bool
@@ -54,9 +52,7 @@ func TestPowerFailureUndoesNoCommitThatHasLeftTheHost(t *testing.T) {
 }
 
 func TestSoleVoterFsyncsItsWALAndItsLogConcurrently(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newLife(t, time.Millisecond)
 		h := l.addHost(Config{})

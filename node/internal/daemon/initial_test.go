@@ -30,9 +30,7 @@ type founders struct {
 // value 1. An element of 1 leaves that host's copy unchanged. Any other value is inserted as an extra row, so
 // that the files differ.
 func startFounders(t *testing.T, rows ...int) *founders {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	f, dir := &founders{t: t, nodes: make([]*Running, len(rows))}, t.TempDir()
 	original := filepath.Join(dir, "app.db")
 	dbtest.SQLite(t, original, "CREATE TABLE t(a); INSERT INTO t VALUES(1)")

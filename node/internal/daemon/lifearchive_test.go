@@ -30,11 +30,10 @@ import (
 //   - a commit whose archived sync succeeds is in a restore;
 //   - a recovery from the real archive finally works.
 func TestRandomRecoveries(t *testing.T) {
+	testenv.Extended(t, "starts real nodes")
 	t.Parallel()
 	count := testenv.ByTier[uint64](1, 20, 200)
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	} else if *lifeCount > 0 {
+	if *lifeCount > 0 {
 		count = *lifeCount
 	}
 	for seed := *lifeSeed; seed < *lifeSeed+count; seed++ {

@@ -139,9 +139,7 @@ func scrape(n *Node) string {
 
 // startArchiving starts a healthy cluster with an archive, whose primary is the first host.
 func startArchiving(t *testing.T, votes bool, others ...Config) *life {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	l := newLife(t, time.Millisecond)
 	l.useArchive(votes)
 	l.addHost(Config{})

@@ -28,10 +28,7 @@ import (
 //   - a node with nothing left to deliver exits within two leases.
 func TestPlannedLives(t *testing.T) {
 	t.Parallel()
-	count := testenv.ByTier[uint64](1, 12, 200)
-	if testing.Short() {
-		count = 2
-	}
+	count := testenv.ByTier[uint64](2, 12, 200)
 	if *lifeCount > 0 {
 		count = *lifeCount
 	}
@@ -43,9 +40,6 @@ func TestPlannedLives(t *testing.T) {
 // In this life, a node becomes primary of two voters as it begins to stop, and then demotes the other one.
 func TestStoppingPrimaryBecomesTheSoleVoter(t *testing.T) {
 	testenv.Extended(t, "runs a long scenario")
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
 	virtualtest.Run(t, func(t *testing.T) { livePlanned(t, 20563) })
 }
 

@@ -13,9 +13,7 @@ import (
 
 // startLife starts a healthy cluster whose primary is the first host.
 func startLife(t *testing.T, others ...Config) (*life, []*lifeHost) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	l := newLife(t, time.Millisecond)
 	l.addHost(Config{})
 	for _, flags := range others {
@@ -144,9 +142,7 @@ func TestFailoverAfterLinksBecomeSlow(t *testing.T) {
 
 // startPairWithArchive starts two distant hosts and a voting archive. The first host is primary.
 func startPairWithArchive(t *testing.T) *life {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	l := newLife(t, 150*time.Millisecond)
 	l.useArchive(true)
 	for range 2 {

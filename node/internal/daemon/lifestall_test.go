@@ -166,9 +166,7 @@ func TestReadReplicaCountsTheVotingArchive(t *testing.T) {
 
 // The survivor of two hosts still names the dead primary for some seconds.
 func TestNewServerBesideSurvivorIsToldToRecover(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := &answerLife{&randomLife{life: newLife(t, time.Millisecond)}}
 		l.examine(1)

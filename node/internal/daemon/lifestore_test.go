@@ -56,9 +56,7 @@ type storeLife struct {
 
 // newStoreLife starts a cluster in which some hosts inherit the archive.
 func newStoreLife(t *testing.T, r *rand.Rand, size int, configure func(*life)) *storeLife {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	trip := draw[time.Duration](r, 1, 5, 40) * time.Millisecond
 	l := &storeLife{slipLife: &slipLife{randomLife: randomLife{life: newLife(t, trip), rand: r}}}
 	votes := size == 2 && l.chance(30)

@@ -21,9 +21,7 @@ import (
 // each file must be replicated, quarantined or reported, and a problem if a primary's host created it.
 func TestSignupLives(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	count := testenv.ByTier[uint64](1, 6, 200)
 	if *lifeCount > 0 {
 		count = *lifeCount

@@ -224,9 +224,7 @@ func testUnregisteredInSpiteOfFlags(t *testing.T) {
 // Nodes that start with equivalent configurations bootstrap a single cluster automatically. One node has an
 // existing database file, and all nodes end up with its content.
 func TestStartedAlike(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	t.Parallel()
 	dir := t.TempDir()
 	token := "lsn1-" + strings.Repeat("a", 52)

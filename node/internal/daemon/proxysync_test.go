@@ -44,9 +44,7 @@ var (
 
 // openShop starts a shop whose primary is the first host. The prepare functions change further settings.
 func openShop(t *testing.T, rules proxy.Rules, others []Config, prepare ...func(*life)) *shop {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	// The virtual clock must stay ahead of the one that timestamps files. On a slow machine, a new timestamp would
 	// otherwise lie in the future, where it counts as no modification.
 	time.Sleep(time.Hour)

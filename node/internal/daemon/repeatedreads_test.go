@@ -43,9 +43,7 @@ func (l *life) visit(client *http.Client, h *lifeHost, method string, want int) 
 }
 
 func TestReadsThatOnlyThePrimaryCanServeAreCountedAndGiveANotice(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) {
 		l := newLife(t, time.Millisecond)
 		l.base.Timing = "wan"

@@ -39,9 +39,7 @@ func (s slowStore) Put(ctx context.Context, key string, body store.Body, meta st
 // Rolling a database back to an earlier commit does not block writers while it waits for uploads to the
 // archive. Afterward, the state from before the rollback can be restored from the archive.
 func TestRollbackWithASlowStore(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")

@@ -43,9 +43,7 @@ var errInjectedRollback = errors.New("injected failure")
 
 // runFailingRollback runs a test in virtual time.
 func runFailingRollback(t *testing.T, test func(*testing.T, *failingRollback)) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	virtualtest.Run(t, func(t *testing.T) { test(t, newFailingRollback(t)) })
 }
 

@@ -27,9 +27,7 @@ func (s earlierVersionStore) Stat(ctx context.Context, key string) (store.Object
 
 // One segment holds rows 2 and 3. Only the log has the time of row 2.
 func TestRollbackToATimeKeepsOlderCommits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	virtualtest.Run(t, func(t *testing.T) {
 		k := newTestArchive(t)
 		cfg := k.config()

@@ -113,9 +113,7 @@ func TestOnlyFollowersDelayTheirIdleCheckpoints(t *testing.T) {
 
 func TestStopFailsOnlyIfItsCheckFindsLastingDamage(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	for name, damaged := range map[string]bool{"listings hang": false, "the repair is denied": true} {
 		virtualtest.RunSub(t, name, func(t *testing.T) {
 			l := newLife(t, time.Millisecond)

@@ -17,9 +17,7 @@ import (
 
 // lifeWithUnsyncedCommit returns an idle cluster of the given size, whose primary has logged a commit that no sync covers.
 func lifeWithUnsyncedCommit(t *testing.T, hosts int) *life {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	l := newLife(t, time.Millisecond)
 	for range hosts {
 		l.addHost(Config{})

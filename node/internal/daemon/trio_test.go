@@ -46,9 +46,7 @@ type trioNode struct {
 // cause a failover. The configure functions adjust each node's configuration.
 func newTrio(t *testing.T, configure ...func(*Config)) *trio {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	w := &trio{t: t, parent: t, dir: t.TempDir()}
 	for i := range 3 {
 		n := &trioNode{path: filepath.Join(w.dir, fmt.Sprintf("app%d", i+1), "app.db")}

@@ -16,9 +16,7 @@ import (
 
 // newPair returns two hosts without a third vote, of which the first is primary.
 func newPair(t *testing.T, roundTrip time.Duration) (l *life, first, second *lifeHost) {
-	if testing.Short() {
-		t.Skip("starts real nodes")
-	}
+	testenv.Extended(t, "starts real nodes")
 	l = newLife(t, roundTrip)
 	first, second = l.addHost(Config{}), l.addHost(Config{})
 	l.repair()

@@ -88,9 +88,7 @@ type testNode struct {
 
 // cases runs each function in virtual time with a new node, whose database "app" has commits that no other node has.
 func cases(t *testing.T, all map[string]func(*testing.T, *testNode)) {
-	if testing.Short() {
-		t.Skip("runs real capture beside application processes")
-	}
+	testenv.Extended(t, "runs real capture beside application processes")
 	for name, test := range all {
 		virtualtest.RunSub(t, name, func(t *testing.T) { test(t, newTestNode(t)) })
 	}

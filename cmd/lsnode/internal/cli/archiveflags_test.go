@@ -9,15 +9,14 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // If a command is given no archive URL as an argument, it uses the --archive destinations. It reads from the
 // readable destination that has the newest state.
 func TestArchiveWithoutURL(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	newer, w := buildArchive(t)
 	older := t.TempDir()
 	st, err := dir.New(older, nil)

@@ -36,9 +36,7 @@ type rootShell struct {
 
 func newRootShell(t *testing.T) *rootShell {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	if os.Geteuid() != 0 {
 		testenv.Missing(t, testenv.Root, "only root can change the user")
 	}

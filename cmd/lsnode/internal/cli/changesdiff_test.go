@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // This test asks for a point in time that the archive cannot restore exactly. "lsnode rollback" must warn, or
@@ -20,9 +21,7 @@ import (
 //
 // "lsnode changes" must still produce output, and must leave no temporary files when it is stopped early.
 func TestCommandsBetweenRestorePoints(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a node")
-	}
+	testenv.Extended(t, "starts a node")
 	t.Parallel()
 	dir := t.TempDir()
 	db, data, archive := filepath.Join(dir, "app.db"), filepath.Join(dir, "data"), "file://"+filepath.Join(dir, "archive")

@@ -100,9 +100,7 @@ func programDir(t *testing.T) string {
 
 // The bash completion script works in a real bash.
 func TestCompletionInBash(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -148,9 +146,7 @@ func TestCompletionInBash(t *testing.T) {
 
 // The fish completion script works in a real fish, if one is installed.
 func TestCompletionInFish(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	fish, err := exec.LookPath("fish")
 	if err != nil {
 		testenv.Missing(t, testenv.Tools, "needs fish")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestExpand(t *testing.T) {
@@ -54,9 +55,7 @@ func TestExpandedConfig(t *testing.T) {
 
 func TestConfigCheck(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	// If a case's want field starts with " is valid", "config check" must succeed. Otherwise the field is a
 	// substring of the expected error.
 	for _, tt := range []struct{ name, file, want string }{

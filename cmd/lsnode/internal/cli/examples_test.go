@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -12,9 +13,7 @@ import (
 // invocation of its command.
 func TestExamples(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	paths := map[string]bool{}
 	for _, leaf := range model(t).Leaves(true) {
 		paths[leaf.Path()] = true

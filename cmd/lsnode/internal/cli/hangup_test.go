@@ -10,13 +10,12 @@ import (
 
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/store/dir"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A restore that receives SIGHUP leaves no temporary files. Under nohup it runs to completion.
 func TestRestoreHangsUp(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	top := t.TempDir()
 	st, err := dir.New(top, nil)

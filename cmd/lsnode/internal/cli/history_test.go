@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // sampleHistory returns a history with two entries: the cluster's start, and a failover that lost four commits.
@@ -73,9 +74,7 @@ func TestHistory(t *testing.T) {
 
 func TestDrill(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	status := api.Status{Cluster: "c", Node: "n2", Primary: "n1", Epoch: 2, Nodes: []api.Node{{Name: "n1", ID: "id1"}}}
 	n := startNode(t, "t", status)
 	n.history = sampleHistory()

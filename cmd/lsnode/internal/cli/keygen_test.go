@@ -10,14 +10,13 @@ import (
 	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // Reading an encrypted database from an archive requires a matching key. Restoring an unencrypted one with
 // a key succeeds with a warning.
 func TestEncryptedArchiveCommands(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	top := t.TempDir()
 	key, other, path := filepath.Join(top, "key"), filepath.Join(top, "other"), filepath.Join(top, "out.db")
 	made := call(t, nil, nil, "archive", "keygen", "-o", key)

@@ -42,9 +42,7 @@ func TestParseTime(t *testing.T) {
 // A --timestamp without a UTC offset is interpreted in the time zone named by TZ. An unknown zone is then an
 // error, whereas Go would silently fall back to UTC.
 func TestTimeZones(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	url, _ := buildArchive(t)
 	for _, tt := range []struct{ zone, at, says string }{

@@ -66,9 +66,7 @@ func (o *output) String() string {
 // when the test ends.
 func startProgram(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a real node")
-	}
+	testenv.Extended(t, "starts a real node")
 	log = new(output)
 	cmd = exec.Command(os.Args[0], args...)
 	cmd.Env = append(os.Environ(), asProgram+"=1")
@@ -211,9 +209,7 @@ func TestOneNode(t *testing.T) {
 // A node becomes ready even if the reading end of its log pipe is closed. A SIGHUP does not stop it, even
 // though it has no configuration file to reload. It exits cleanly on SIGTERM.
 func TestNodeSurvivesClosedLog(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")

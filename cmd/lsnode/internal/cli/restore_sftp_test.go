@@ -16,9 +16,7 @@ import (
 // An archive written over SFTP can be restored over SFTP, and directly from the server's directory.
 func TestRestoreOverSFTP(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts an SSH server")
-	}
+	testenv.Extended(t, "starts an SSH server")
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
 		testenv.Missing(t, testenv.Tools, "%v", err)

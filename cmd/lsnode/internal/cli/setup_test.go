@@ -53,9 +53,7 @@ func TestPrivilegedPort(t *testing.T) {
 // the flag itself, or rejects it.
 func TestSetupDropsNoFlag(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	a := &app{settings: new(settings)}
 	parse := func(args ...string) (*cli, *kong.Context) {
 		c := new(cli)

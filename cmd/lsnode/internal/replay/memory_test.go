@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -52,9 +53,7 @@ func (s longStore) Get(ctx context.Context, key string, offset, length int64) (i
 }
 
 func TestMemoryPerRestorePoint(t *testing.T) {
-	if testing.Short() {
-		t.Skip("lists 100,000 objects")
-	}
+	testenv.Extended(t, "lists 100,000 objects")
 	const points = 100_000
 	heap := func() int64 {
 		var stats runtime.MemStats

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -55,9 +56,7 @@ var testCLI = CLI{
 // startNode runs a node on loopback addresses until the test ends.
 func startNode(t *testing.T, cfg node.Config) *node.Running {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a node")
-	}
+	testenv.Extended(t, "starts a node")
 	cfg.Listen, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	running, err := node.Start(t.Context(), cfg)

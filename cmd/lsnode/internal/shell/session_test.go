@@ -153,9 +153,7 @@ func inserts(first, last int) string {
 // A script's error names the line and the statement. Its summary of what was committed matches the rows in
 // the database.
 func TestErrorsAccountForCommits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for name, tt := range map[string]struct {
 		script, rows string
 		want         []string

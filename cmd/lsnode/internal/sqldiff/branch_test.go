@@ -186,9 +186,7 @@ func rowsOf(t *testing.T, path string) map[string]string {
 // Two copies of a database get different random edits. Merging the first into the second must preserve the
 // second's edits. Each edit of the first must be applied or counted as a conflict.
 func TestRandomEdits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))

@@ -77,9 +77,7 @@ func (g *generator) incidents() []incident {
 
 // Status 0 must mean that the database is as if the mistake had never happened. Otherwise the advice must lead there.
 func TestIncidentIsUndoneByFollowingTheAdvice(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds many archives")
-	}
+	testenv.Extended(t, "builds many archives")
 	t.Parallel()
 	seed := testenv.Seed(t)
 	for round := range testenv.ByTier(7, 21, 700) {

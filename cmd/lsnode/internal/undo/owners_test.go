@@ -114,9 +114,7 @@ func (sc scenario) quarantine(t *testing.T, known bool) recovery {
 }
 
 func TestScriptsGiveNoRowAnotherOwner(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds many archives")
-	}
+	testenv.Extended(t, "builds many archives")
 	t.Parallel()
 	seed := testenv.Seed(t)
 	known := func(sc scenario, t *testing.T) recovery { return sc.quarantine(t, true) }

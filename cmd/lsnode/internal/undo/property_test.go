@@ -75,9 +75,7 @@ func (g *generator) migration() string {
 
 // forRandomMistakes runs check after a random mistake in group 0. The scripts lead to the state before the mistake.
 func forRandomMistakes(t *testing.T, check func(h *history, g *generator, o Options, scripts []string)) {
-	if testing.Short() {
-		t.Skip("builds many archives")
-	}
+	testenv.Extended(t, "builds many archives")
 	t.Parallel()
 	seed := testenv.Seed(t)
 	for round := range testenv.ByTier[uint64](10, 50, 500) {

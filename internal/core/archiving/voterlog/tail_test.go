@@ -136,9 +136,7 @@ func (b *fixture) checkRecords(after walstream.Position) {
 // The test writes commits from the primary's log to the object store and reads them back. The records must be
 // identical, for small and large transactions and from every starting position.
 func TestHoldsLog(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
 	// These page counts produce three kinds of commit: small enough to embed in the archive voter's record,

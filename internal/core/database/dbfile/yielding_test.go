@@ -14,9 +14,7 @@ import (
 // TRUNCATE checkpoints complete while a snapshot is open, and the snapshot's pages stay the same.
 func TestSnapshotYieldsToCheckpoints(t *testing.T) {
 	testenv.Tool(t, "sqlite3")
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	path := filepath.Join(t.TempDir(), "app.db")
 	shell := func(sql string) string {
 		out, err := exec.Command("sqlite3", "-cmd", ".timeout 20000", path, "pragma synchronous=off; "+sql).CombinedOutput()

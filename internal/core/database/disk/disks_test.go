@@ -115,9 +115,7 @@ func TestFull(t *testing.T) {
 
 // After XFS has shut down, even stat fails on its directories. The disk is reported as unwritable.
 func TestShutDown(t *testing.T) {
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	testenv.Extended(t, "mounts a file system")
 	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	const script = `truncate -s 300M "$1" && mkfs.xfs -q "$1" && mount -o loop "$1" "$2"`
 	if out, err := exec.Command("sh", "-c", script, "sh", image, dir).CombinedOutput(); err != nil {

@@ -27,9 +27,7 @@ func newJob(t *testing.T, path string) (*fenceRound, *job) {
 // writers are already blocked. A successful second attempt must not change blockedAt, the recorded time at
 // which writes stopped.
 func TestBlockedAtOnFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("mounts a file system")
-	}
+	testenv.Extended(t, "mounts a file system")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
 		testenv.Missing(t, testenv.Root, "mount a small file system: %v", err)

@@ -215,9 +215,7 @@ type fixture struct {
 
 func newFixture(t *testing.T, options string) *fixture {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a guard process and waits for real leases")
-	}
+	testenv.Extended(t, "starts a guard process and waits for real leases")
 	testenv.Tool(t, "sqlite3")
 	s := &fixture{t: t, dir: t.TempDir(), ended: make(chan struct{})}
 	s.path = filepath.Join(s.dir, "app.db")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -88,9 +89,7 @@ func TestPageOfDeadWriter(t *testing.T) {
 
 // A reader of the shared memory never sees parts of two different updates, however fast the writer is.
 func TestPageIsReadWhole(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	node, guard := newTestPage(t)
 	// For speed, only every 100th update rewrites the list of databases.
 	const each = 100

@@ -33,9 +33,7 @@ func TestResealKeepsCommitsWithoutChecksums(t *testing.T) {
 }
 
 func TestResealLeavesAWALThatIsInUse(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a lock")
-	}
+	testenv.Extended(t, "waits for a lock")
 	t.Parallel()
 	path := newDatabase(t)
 	app := dbtest.NewApplication(t, path)

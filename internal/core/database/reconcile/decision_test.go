@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // TestTable checks that Classify, Decide and DecidePrimary return the expected result for each kind of file
@@ -122,9 +123,7 @@ func logSchedule(t *testing.T, seed uint64, r *rules) {
 // One known limitation is tolerated: a primary cannot always detect that an operator has replaced or overwritten
 // its file. If it replicates such a file, the simulation ends early without a violation.
 func TestNoViolation(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	if total := tryMany(t, randomSchedule, 10_000, 3_000_000); total.terms < total.schedules {
 		t.Errorf("there were few terms: %+v", total)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // This simulated fault truncates a WAL that is in use, so that the WAL no longer matches its wal-index. lsnode
@@ -60,9 +61,7 @@ func (w *world) closeDisagreeing(n *node) {
 // commit fails, and lsnode invalidates the wal-index instead. No application may commit after that. All other
 // invariants of TestNoViolation must also hold.
 func TestWALAndIndexDisagree(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	tryMany(t, randomScheduleWithDisagreement, 3_000, 1_000_000)
 }
 

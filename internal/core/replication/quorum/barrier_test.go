@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/core/database/dbfile"
 	"github.com/lsnode/lsnode/internal/core/database/dbtest"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -58,9 +59,7 @@ func waitBriefly(b *Barrier, pos walstream.Position, wait time.Duration) ([]stri
 }
 
 func TestBarrierNeedsMajority(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	tests := []struct {
 		name string
 		ids  []string

@@ -102,9 +102,7 @@ func TestRunsWhileWanted(t *testing.T) {
 // The application is restarted when Child.Want is called with a new epoch, as after a promotion to primary. The
 // old process must exit before the new one starts. In between, the application is reported as not running.
 func TestRestartsForAnotherLife(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	b := newFixture(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
 	first, second := Goal{Runs: true}, Goal{Runs: true, Epoch: 7}
 	b.c.Want(first)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // runScript runs a shell script with the given outputs, and fails the test if the script fails or hangs.
@@ -39,9 +41,7 @@ func runScript(t *testing.T, o outputs, script string) {
 
 // The application keeps running if its output is not read, or if the reader has exited.
 func TestOutputWithoutReader(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	logger := slog.New(slog.DiscardHandler)
 	r, w, err := os.Pipe()
 	if err != nil {

@@ -69,9 +69,7 @@ func fenced(t *testing.T, path string) (unfence func()) {
 }
 
 func requireTools(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts many processes")
-	}
+	testenv.Extended(t, "starts many processes")
 	testenv.Tool(t, "sqlite3")
 	t.Parallel()
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // fixture holds a Runner under test and the file that its commands write to.
@@ -113,9 +115,7 @@ func TestDemoteAfterKill(t *testing.T) {
 }
 
 func TestTimeout(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	const timeout = 3 * time.Second // long enough for a command to start on a busy machine
 	b := newFixture(t, t.TempDir(), timeout, map[Kind]string{
@@ -172,9 +172,7 @@ func alive(pid string) bool {
 }
 
 func TestFailure(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	b := newFixture(t, t.TempDir(), time.Minute, map[Kind]string{Promote: "echo no way >&2; exit 3", Demote: "sleep 60 & exit 0"})
 	b.r.Enqueue(Event{Kind: Promote})

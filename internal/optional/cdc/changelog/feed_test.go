@@ -25,9 +25,7 @@ import (
 // TestFollow checks that a consumer ends up with the database's rows despite crashes and switching between
 // nodes, and that two nodes produce byte-identical streams.
 func TestFollow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
@@ -213,9 +211,7 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 // The test simulates a lagging follower, whose first snapshots lack the transaction. Using one would hit the
 // same transaction again.
 func TestBeginsOnce(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := &laggingDB{fixture: newFixture(t)}
 	w.Commit(cdctest.Tables, false)
 	f := New(Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 2000, KeepFor: time.Hour})

@@ -74,9 +74,7 @@ func (c *consumer) expect(w *fixture, begins int) {
 // while the table is being sent. Rows are sent in rowid order, and a table rebuild can move an unsent row to a
 // rowid that was already passed. No change event reports such a move.
 func TestSnapshotWhileRowsMove(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	rebuild := "BEGIN; CREATE TABLE n(k TEXT PRIMARY KEY, v%s); INSERT INTO n SELECT * FROM s; DROP TABLE s; ALTER TABLE n RENAME TO s; COMMIT"
 	for name, script := range map[string]string{
 		"rebuild":   fmt.Sprintf(rebuild, " NOT NULL"),
@@ -127,9 +125,7 @@ func TestSnapshotAcrossOldEntries(t *testing.T) {
 // A client that is interrupted while copying a WITHOUT ROWID table must be able to resume without receiving any
 // row twice.
 func TestSnapshotWithoutRowid(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := newFixture(t)
 	w.Commit("CREATE TABLE tag(k TEXT PRIMARY KEY) WITHOUT ROWID;"+series(1200)+"INSERT INTO tag SELECT 'k'||i FROM c", false)
 	f, _ := w.startFeed(t.TempDir())
@@ -194,9 +190,7 @@ func TestRenameAcrossFilter(t *testing.T) {
 // A consumer must end up with the correct rows if tables change while they are being sent again (a backfill).
 // Here tables a and b are updated, dropped, renamed, altered or vacuumed during their backfill.
 func TestBackfill(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, script := range []string{
 		"DELETE FROM a WHERE v IN (2,9); UPDATE b SET v=0; INSERT INTO c VALUES(2)",
 		"DROP TABLE a; DROP TABLE b",
@@ -272,9 +266,7 @@ func TestSlowReaderIsReset(t *testing.T) {
 // Old events must be removed from disk even if nothing more is written. Their removal must not keep an
 // up-to-date consumer from resuming.
 func TestEventsExpireWhileIdle(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w, dir := newFixture(t), t.TempDir()
 	w.Commit("CREATE TABLE t(v)", false)
 	f, end := w.startFeed(dir)

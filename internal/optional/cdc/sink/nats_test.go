@@ -52,9 +52,7 @@ func streamOf(t *testing.T, s *server.Server) jetstream.Stream {
 // TestNATS checks that the stream holds each change exactly once, despite failovers and a restart of the
 // NATS server.
 func TestNATS(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables+"; CREATE TABLE \"a.b *\"(x); INSERT INTO \"a.b *\" VALUES(1)", false)
 	w.Commit("INSERT INTO pairs VALUES(1,'a',1),(2,'a',1),(3,'a',1)", false) // pairs is a WITHOUT ROWID table

@@ -16,9 +16,7 @@ import (
 // TestWebhook checks that a webhook server ends up with exactly the database's rows, despite failed requests
 // and node crashes. The server ignores duplicate requests.
 func TestWebhook(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 5))
@@ -181,9 +179,7 @@ func TestGone(t *testing.T) {
 
 // TestRetryAfter checks that the sender honors the Retry-After header.
 func TestRetryAfter(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
 	for _, status := range []int{429, 503} {
@@ -217,9 +213,7 @@ func TestRetryAfter(t *testing.T) {
 // TestClusterCannotKnow checks that a webhook gets no requests until its starting position is saved in the
 // cluster state. Otherwise the next primary would not know where to resume after a failover.
 func TestClusterCannotKnow(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
 	shop := newShop(t, func(http.ResponseWriter) int { return 200 })

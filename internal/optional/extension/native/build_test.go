@@ -44,9 +44,7 @@ func TestSQLiteHeader(t *testing.T) {
 
 // The compiled library links against no libc, and uses none of glibc's "_chk" or "__isoc" symbols.
 func TestNeedsNoLibrary(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	testenv.Tool(t, "readelf")
 	built, err := Compile(t.Context())
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // cursor runs statements as a cursor request. It returns the response without its first line, and whether
@@ -141,9 +142,7 @@ func TestCursor(t *testing.T) {
 // TestLargeCursor checks that a cursor may exceed the response size limit if it only reads, even in a
 // transaction.
 func TestLargeCursor(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c := newClient(t)
 	const large = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20) SELECT zeroblob(1000000) FROM n"
 	if got, streamed := c.cursor(large); len(got) < maxResponse || strings.Count(got, `"row"`) != 40 || !streamed {

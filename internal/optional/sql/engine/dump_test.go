@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // A dump runs under the same restrictions as a client's SQL, and none of its queries is refused. The dump
@@ -29,9 +30,7 @@ func TestDump(t *testing.T) {
 //
 // A dump also does not count against the limit on streaming queries.
 func TestStalledDump(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c := newClient(t)
 	c.want("", "UPDATE t SET at = zeroblob(100000)")
 	task := c.task

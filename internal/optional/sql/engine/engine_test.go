@@ -13,6 +13,7 @@ import (
 
 	"github.com/lsnode/lsnode/internal/optional/sql/worker"
 	"github.com/lsnode/lsnode/node/api/hrana"
+	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
 // limits are a node's default limits.
@@ -280,9 +281,7 @@ func TestSilentClient(t *testing.T) {
 // TestEndlessStatement checks that a statement that exceeds a time or size limit is aborted and rolled
 // back.
 func TestEndlessStatement(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c := newClient(t)
 	c.task.Time = 100 * time.Millisecond
 	const endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) "

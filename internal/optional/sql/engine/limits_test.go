@@ -162,9 +162,7 @@ func TestMemoryBudget(t *testing.T) {
 
 // The limits on a response also cover empty results, column names and error messages, not just rows.
 func TestResponseWithoutRows(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c := newClient(t)
 	c.task.Limits.Memory = 32 << 20
 	if _, err := c.pipeline(make([]hrana.Request, 100_000)...); !errors.Is(err, errTooLong) {
@@ -295,9 +293,7 @@ func (s stalledClient) Write([]byte) (int, error) {
 // transaction is rolled back and other clients can write. If it drops the result before the limit, the
 // transaction stays open and can commit.
 func TestStalledCursor(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	for _, limit := range []time.Duration{time.Second, time.Hour} {
 		c := newClient(t)
 		other := c.another()

@@ -275,9 +275,7 @@ func TestFencedConnection(t *testing.T) {
 
 // Idle connections are reused, do not block checkpoints, are bounded in number and are closed after a while.
 func TestIdleConnections(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	c := newClient(t)
 	c.want("1\n2", "SELECT 1", "SELECT id FROM t ORDER BY id")
 	if n := c.openConns(); n > 1 {

@@ -16,9 +16,7 @@ import (
 // Concurrent clients run transactions that time out, are canceled or are rolled back by SQLite, while pooled
 // connections are dropped. Exactly the acknowledged transactions are stored, and the server leaks nothing.
 func TestConcurrentTransactions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	seed := testenv.Seed(t)
 	c := newClient(t)
 	c.want("", "CREATE TABLE log(v)")

@@ -33,9 +33,7 @@ type database struct {
 
 func newDatabase(t *testing.T) *database {
 	testenv.Tool(t, "sqlite3")
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testenv.Extended(t, "is slow")
 	t.Parallel()
 	d := &database{t: t, path: filepath.Join(t.TempDir(), "app.db")}
 	dbtest.CreateTable(t, d.path)
