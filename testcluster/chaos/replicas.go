@@ -113,7 +113,8 @@ func (a *injector) rollBack(database string) error {
 // restorePoint returns a TXID that the archive can restore exactly, and that covers all commits before the call.
 func (a *injector) restorePoint(primary *testcluster.Node, database string) (string, error) {
 	var synced struct{ TXID string }
-	out, err := primary.Run(a.ctx, "sync", "--archived", "--json", "--timeout", "10s", database)
+	// Each attempt waits for a later commit, so short attempts would never succeed while the archiver lags.
+	out, err := primary.Run(a.ctx, "sync", "--archived", "--json", "--timeout", "2m", database)
 	if err := errors.Join(err, json.Unmarshal([]byte(out), &synced)); err != nil {
 		return "", err
 	}

@@ -52,7 +52,8 @@ var workloads = []workload{
 	{
 		name: "register", description: "rows are appended, some of them large",
 		databases: []string{"app"},
-		writers:   []writer{{app: "register", rate: 150}},
+		// At 11 kB per row, a higher rate outruns an archiver that shares two cores with all hosts and readers.
+		writers: []writer{{app: "register", rate: 60}},
 	},
 	{
 		name: "sync", description: "a sync after every commit",
