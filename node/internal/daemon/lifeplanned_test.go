@@ -55,6 +55,8 @@ const (
 	archiveTime        = time.Second      // for the requests with which a new primary starts to archive
 	downloadTime       = 3 * time.Second  // as long as a stopping proxy waits
 	holdTime           = 10 * time.Second // the default of --proxy-hold
+	defaultMaxLag      = 10 * time.Second // of --max-lag
+	settleTime         = time.Second      // for a follower that has a commit to learn that it is current
 )
 
 // plannedLife is a life without failures. It has an archive.
@@ -193,11 +195,8 @@ func (l *plannedLife) stop(h *lifeHost) {
 	}
 	run := l.run(h)
 	if run.slow = l.chance(20) && h.node() != nil && !h.cfg.Witness; run.slow {
-		app := l.databases[0]
-		d := h.node().databases.Known(app.name)
-		servesReads := app.seen[h] != nil && d != nil && d.Progress.Readable() && h.node().roles.Recent(d)
 		primaryStays := l.primary != nil && l.primary.running()
-		run.held = !primaryStays && !servesReads
+		run.held = !primaryStays && !l.mustServeReads(run)
 		l.download(h)
 	}
 	if n := h.node(); n != nil && n.cluster.SoleVoter() || slices.Equal(l.voters, []string{h.id}) {

@@ -72,6 +72,18 @@ func (l *plannedLife) observeNode(run *plannedRun, n *Node) {
 	}
 }
 
+// mustServeReads reports whether a process's replicas are certainly within --max-lag. It judges by the commits that the
+// oracle has read from the host's files, so that it does not excuse a node that wrongly considers a replica old.
+func (l *plannedLife) mustServeReads(run *plannedRun) bool {
+	lacksReplica := func(d *lifeDatabase) bool { return d.live() && d.seen[run.host] == nil }
+	newest := l.databases[0].seen[run.host]
+	if newest == nil || run.since.IsZero() || slices.ContainsFunc(l.databases, lacksReplica) {
+		return false
+	}
+	receivedLive := newest.at.Sub(run.since) > settleTime
+	return receivedLive && time.Since(newest.at) < defaultMaxLag-settleTime
+}
+
 // steady returns the voting hosts that keep running and have kept up with the primary for a moment.
 func (l *plannedLife) steady() []*lifeHost {
 	return l.where(func(h *lifeHost) bool {
