@@ -103,7 +103,7 @@ type EndTask struct {
 	After   map[string]string `json:"after,omitempty"`
 	// To maps the databases to their last TXIDs after a success. Unlike After, it has no limit.
 	To map[string]walstream.TXID `json:"to,omitempty"`
-	// Unchanged sets [Task].Unchanged. It needs [feature.TrueResponses].
+	// Unchanged sets [Task].Unchanged.
 	Unchanged bool `json:"unchanged,omitempty"`
 }
 

@@ -82,9 +82,9 @@ func TestPrimaryHoldsAWriteThatItsSenderCannot(t *testing.T) {
 		header http.Header
 		want   time.Duration
 	}{
-		"buffered":         {http.Header{headerHeld: {"0"}}, 0},
-		"previous release": {http.Header{}, time.Minute},
-		"held before":      {http.Header{headerHeld: {"25000"}, headerUnbuffered: {"1"}}, 35 * time.Second},
+		"buffered":    {http.Header{headerHeld: {"0"}}, 0},
+		"unbuffered":  {http.Header{headerHeld: {"0"}, headerUnbuffered: {"1"}}, time.Minute},
+		"held before": {http.Header{headerHeld: {"25000"}, headerUnbuffered: {"1"}}, 35 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -94,12 +94,6 @@ func TestReadOnAReusedConnectionIsResentOnce(t *testing.T) {
 	}
 }
 
-func TestReadIsResentToAnOlderPrimary(t *testing.T) {
-	w := newFakeCluster(t, Rules{}, diesOnce).forwardAll()
-	w.node("n2").proxy.cfg.ExpectsResends = func(string) bool { return true }
-	w.client().do("n2", "GET", "/link", "").want(t, 200, "n1 reads")
-}
-
 // stalls returns an application whose requests on the given node block until release is closed.
 func stalls(node string, release <-chan struct{}) func(*fakeNode) http.HandlerFunc {
 	return func(n *fakeNode) http.HandlerFunc {

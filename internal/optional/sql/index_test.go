@@ -1,14 +1,9 @@
 package sql
 
 import (
-	"context"
-	"errors"
 	"math"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/lsnode/lsnode/cluster/feature"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -19,13 +14,13 @@ func position(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 func TestIndexesHaveTheOrderOfPositions(t *testing.T) {
 	const lastTXID, lastEpoch = 1<<36 - 1, 1<<27 - 1
 	ascending := []index{
-		indexOf(walstream.Position{}, true),
-		indexOf(position(9, lastTXID), false),
-		indexOf(position(1, 1), true),
-		indexOf(position(1, lastTXID), true),
-		indexOf(position(2, 1), true),
-		indexOf(position(100_000_000, 1), true),
-		indexOf(position(lastEpoch, lastTXID-1), true),
+		indexOf(walstream.Position{}),
+		lastTXID, // without an epoch
+		indexOf(position(1, 1)),
+		indexOf(position(1, lastTXID)),
+		indexOf(position(2, 1)),
+		indexOf(position(100_000_000, 1)),
+		indexOf(position(lastEpoch, lastTXID-1)),
 		unfitIndex,
 	}
 	for i := 1; i < len(ascending); i++ {
@@ -33,12 +28,7 @@ func TestIndexesHaveTheOrderOfPositions(t *testing.T) {
 			t.Errorf("index %d is %d, but its predecessor is %d", i, ascending[i], ascending[i-1])
 		}
 	}
-	if got := indexOf(position(lastEpoch+1, 7), false); got != 7 {
-		t.Errorf("the index without an epoch is %d, want the TXID 7", got)
-	}
-	for _, got := range []index{
-		indexOf(position(1, lastTXID+1), true), indexOf(position(1, lastTXID+1), false), indexOf(position(lastEpoch+1, 1), true),
-	} {
+	for _, got := range []index{indexOf(position(1, lastTXID+1)), indexOf(position(lastEpoch+1, 1))} {
 		if got != unfitIndex {
 			t.Errorf("a position that does not fit has the index %d", got)
 		}
@@ -46,7 +36,7 @@ func TestIndexesHaveTheOrderOfPositions(t *testing.T) {
 }
 
 func TestReplicaReachesIndex(t *testing.T) {
-	of := func(epoch walstream.Epoch, txid walstream.TXID) index { return indexOf(position(epoch, txid), true) }
+	of := func(epoch walstream.Epoch, txid walstream.TXID) index { return indexOf(position(epoch, txid)) }
 	for _, tt := range []struct {
 		name  string
 		seen  index
@@ -67,33 +57,4 @@ func TestReplicaReachesIndex(t *testing.T) {
 			t.Errorf("%s: reached = %t, want %t", tt.name, got, tt.want)
 		}
 	}
-}
-
-func TestIndexHasAnEpochOnlyIfAllMembersOrTheClientUnderstandIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var support epochSupport
-		lowest, checks := feature.SafeDefaults, 0
-		allSupport := func(ctx context.Context, level feature.Level) error {
-			checks++
-			if ctx.Err() == nil {
-				t.Error("the check may wait for a member")
-			}
-			if lowest < level {
-				return errors.New("a member is too old")
-			}
-			return nil
-		}
-		if support.inResponse(0, allSupport) || support.inResponse(17, allSupport) || checks != 1 {
-			t.Errorf("beside an old member, want no epoch and one check; got %d checks", checks)
-		}
-		if !support.inResponse(indexOf(position(1, 17), true), allSupport) {
-			t.Error("a client that has sent an epoch gets none")
-		}
-		for _, lowest = range []feature.Level{feature.TrueResponses, feature.SafeDefaults} {
-			time.Sleep(levelInterval)
-			if got := support.inResponse(17, allSupport); got != (lowest == feature.TrueResponses) {
-				t.Errorf("at level %d, the response has an epoch = %t", lowest, got)
-			}
-		}
-	})
 }

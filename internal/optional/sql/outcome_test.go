@@ -54,7 +54,7 @@ func TestLargeForwardedResponse(t *testing.T) {
 			if err != nil || out.rows == nil || (out.confirm == nil) != (confirm == nil) {
 				t.Fatalf("got %+v, %v", out, err)
 			}
-			a, err := out.answer(stream, walstream.Position{}, true)
+			a, err := out.answer(stream, walstream.Position{})
 			if stream && err == nil {
 				a.Body, err = io.ReadAll(a.Rows)
 			}
@@ -83,7 +83,7 @@ func TestBatonCarriesPosition(t *testing.T) {
 			if o.body = []byte(body); o.length < 0 {
 				o.body, o.rows = nil, io.NopCloser(iotest.OneByteReader(strings.NewReader(body)))
 			}
-			a, err := o.answer(false, seen, true)
+			a, err := o.answer(false, seen)
 			if err == nil && a.Rows != nil {
 				a.Body, err = io.ReadAll(a.Rows)
 			}

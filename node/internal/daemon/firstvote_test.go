@@ -1,14 +1,12 @@
 package daemon
 
 import (
-	"context"
 	"errors"
 	"os"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/internal/sys/virtualtest"
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
@@ -139,13 +137,6 @@ func TestNodeThatIsNotDueToVoteIsReady(t *testing.T) {
 		l.repair()
 		first.readOnlyKey.Store(true)
 		l.net.Cut(first.ip, storeIP)
-		l.awaitReady(l.addHost(Config{}))
-	})
-	virtualtest.RunSub(t, "under an older primary", func(t *testing.T) {
-		l, hosts := startLife(t)
-		hosts[0].node().cluster.Server.Handle(methodProspect, func(context.Context, string, []byte) (any, error) {
-			return nil, rpc.Errorf(rpc.CodeUnknownMethod, "unknown method")
-		})
 		l.awaitReady(l.addHost(Config{}))
 	})
 }

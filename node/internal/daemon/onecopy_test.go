@@ -55,11 +55,13 @@ func hasEnded(v *shopVisit) bool {
 	}
 }
 
+func isConfirmed(v *shopVisit) bool { return hasEnded(v) && v.status == http.StatusOK }
+
 // wantUnconfirmed checks that an order does not succeed for the given time.
 func (s *witnessShop) wantUnconfirmed(d time.Duration) {
 	s.t.Helper()
 	order := s.order()
-	if s.pass(d); hasEnded(order) && order.status == http.StatusOK {
+	if s.pass(d); isConfirmed(order) {
 		s.fail("%s is confirmed", order.name)
 	}
 }
@@ -105,7 +107,7 @@ func (s *witnessShop) wantConfirmedOrders() {
 	s.await("a primary", func() bool { return s.primary != nil && s.primary.node().roles.Opened() })
 	confirmed, stored := 0, 0
 	for _, order := range s.orders {
-		if hasEnded(order) && order.status == http.StatusOK {
+		if isConfirmed(order) {
 			confirmed++
 		}
 	}
@@ -334,8 +336,9 @@ func TestStuckStandbyConfirmsNothingWithoutTheRecord(t *testing.T) {
 	}
 }
 
+// An old member would exit on the command that sets the record, and without the record a failover could lose the write.
 // A read replica that is down counts with its recorded level.
-func TestOlderMemberLimitsOneCopyToASilentStandby(t *testing.T) {
+func TestNothingIsConfirmedWithOneCopyBesideAnOldMember(t *testing.T) {
 	testenv.Extended(t, "runs a long scenario")
 	virtualtest.Run(t, func(t *testing.T) {
 		s := openWitnessShop(t, proxy.Rules{}, Config{Nonvoter: true})
@@ -346,8 +349,11 @@ func TestOlderMemberLimitsOneCopyToASilentStandby(t *testing.T) {
 		s.stickStandby()
 		s.wantUnconfirmed(failoverTime)
 		s.standby.crash(true)
-		if s.want(http.StatusOK, s.order()); s.first.node().cluster.State().OneCopy != nil {
+		if s.wantUnconfirmed(failoverTime); s.first.node().cluster.State().OneCopy != nil {
 			s.fail("the record was set")
+		}
+		if s.want(http.StatusServiceUnavailable, s.order()); slices.ContainsFunc(s.orders, isConfirmed) {
+			s.fail("an order is confirmed with one copy")
 		}
 		old.start()
 		s.await("the upgrade", func() bool { return s.first.node().cluster.FeatureLevel(old.id) == feature.Current })
