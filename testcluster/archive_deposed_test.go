@@ -174,8 +174,9 @@ func newOnHub(t *testing.T, limit time.Duration, o testcluster.Options) (*onS3, 
 		through[n] = front()
 		n.Args = slices.Concat(archivingTo(s3server.URL(through[n].Endpoint(), prefix)), n.Args)
 	}
-	a.directEndpoint = front().Endpoint()
-	a.archived = &archived{world: w, url: s3server.URL(a.directEndpoint, prefix), dir: a.server.DataDir(), token: filepath.Join(w.Dir, "token")}
+	direct := front().Endpoint()
+	a.archived = &archived{world: w, url: s3server.URL(direct, prefix), dir: a.server.DataDir(), token: filepath.Join(w.Dir, "token"),
+		directEndpoint: direct}
 	return a, through
 }
 

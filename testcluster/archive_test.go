@@ -16,11 +16,12 @@ import (
 // failover. The test repeatedly kills the primary under load. Commits lost in a failover must be absent from
 // the restore, but saved in a node's quarantine directory.
 func TestArchiveOverFailovers(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
-	newOnS3(t, time.Duration(pick(4, 12))*time.Minute, testcluster.Options{Args: calm}).archiveOverFailovers(t)
+	newArchivedByTier(t, time.Duration(pick(4, 12))*time.Minute, testcluster.Options{Args: calm}).archiveOverFailovers(t)
 }
 
-func (a *onS3) archiveOverFailovers(t *testing.T) {
+func (a *archived) archiveOverFailovers(t *testing.T) {
 	a.startAll()
 	for i := range testenv.ByTier(1, 2, 10) {
 		banks := a.startBanks(100)
@@ -52,9 +53,9 @@ func (a *onS3) archiveOverFailovers(t *testing.T) {
 // files, a snapshot and a switchover. Each restore must report a transaction at or before the target, and
 // contain exactly the application's state at that transaction.
 func TestRestoreToAnyPoint(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
-	testenv.Extended(t, "starts a cluster for a less common case")
-	a := newOnS3(t, time.Duration(pick(4, 9))*time.Minute, testcluster.Options{Args: append([]string{"--archive-interval", "200ms", "--archive-compaction", "500ms,2s"}, calm...)})
+	a := newArchivedByTier(t, time.Duration(pick(4, 9))*time.Minute, testcluster.Options{Args: append([]string{"--archive-interval", "200ms", "--archive-compaction", "500ms,2s"}, calm...)})
 	a.startAll()
 	primary := a.primary()
 	s := newSteps(a.world, primary)
@@ -92,7 +93,7 @@ func TestRestoreToAnyPoint(t *testing.T) {
 
 // runSteps runs the deterministic writer s on primary until it has made at least the given number of
 // additional commits.
-func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
+func (a *archived) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	a.t.Helper()
 	end := s.count() + commits
 	s.during(a.world, primary, 100, func() {
@@ -105,7 +106,7 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 //
 // Compaction merges commits in the archive, so the restore may stop short of the target. The "sure" argument
 // lists commits that end an archive file. If such a commit precedes the target, the restore must include it.
-func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
+func (a *archived) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)
 	testenv.Must(a.t, err)

@@ -126,8 +126,8 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 func newOnBareS3(t *testing.T) *onS3 {
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a := &onS3{server: startS3(w)}
-	a.directEndpoint = a.server.Endpoint()
 	a.archived = w.archiveTo(s3server.URL(a.server.Endpoint(), prefix), a.server.DataDir())
+	a.directEndpoint = a.server.Endpoint()
 	return a
 }
 
@@ -159,8 +159,8 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	const bound = 4 << 20
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Size: 1, Args: append([]string{"--log-bytes", fmt.Sprint(bound)}, calm...)})
 	a := &onS3{server: startS3(w)}
-	a.directEndpoint = a.server.Endpoint()
 	a.archived = w.archiveTo(s3server.URL(a.server.Endpoint(), prefix), a.server.DataDir())
+	a.directEndpoint = a.server.Endpoint()
 	n := a.startFirst()
 	bank := a.writer(n, "bank", "--count", "100")
 	_, err := bank.Wait()

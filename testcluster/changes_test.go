@@ -21,6 +21,7 @@ import (
 // different nodes, and the test kills the primary and then the followers. Both consumers must receive the same,
 // complete changes, and none that a failover discards.
 func TestRowChanges(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--changes", "*"}, calm...)})
 	banks := map[*testcluster.Node]*app.Child{}

@@ -27,6 +27,8 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
+	// directEndpoint is the S3 endpoint without faults, for the test's own reads. It is empty for a directory.
+	directEndpoint string
 	// Each test writer lists its commits in a file. The base field holds the paths of copies of those files,
 	// made before TestDisaster last destroyed the cluster. The archive must still have the commits in those
 	// copies.
@@ -239,8 +241,8 @@ func (a *archived) refusedStart(n *testcluster.Node) string {
 // all nodes under load, twice, and bootstraps a different node each time. The cluster must keep its ID, contain
 // all archived commits, and continue archiving.
 func TestDisaster(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
-	testenv.Extended(t, "repeats the bootstrap tests of package node with real processes")
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
 	a.startAll()
 	before, err := a.Nodes[0].Status(a.ctx)

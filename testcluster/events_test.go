@@ -160,6 +160,7 @@ func checkCommitEventRate(t *testing.T, all []events.Event) {
 // TestEventStreamResumes checks that a client can resume the stream with the Last-Event-ID header, as a
 // browser does.
 func TestEventStreamResumes(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 1, Args: calm})
 	n := w.Nodes[0]

@@ -87,6 +87,7 @@ var deaths = []string{"its host dies", "lsnode is killed", "lsnode is stopped, a
 // guard (a watchdog process) must tell the voters that the node no longer accepts writes. The old primary must
 // rejoin as a follower and save its unreplicated commits in its quarantine directory.
 func TestPrimaryLost(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{})
 	banks, readers := w.startBanks(100), w.startReaders()
@@ -247,6 +248,7 @@ func TestFollowerPartitioned(t *testing.T) {
 // TestSwitchoverUnderLoad checks that a switchover loses no commits and never leaves two nodes writable at
 // once. A graceful shutdown of the primary must behave the same way.
 func TestSwitchoverUnderLoad(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
 	banks := w.startBanks(100)

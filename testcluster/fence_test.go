@@ -18,6 +18,7 @@ const readonlyText = "attempt to write a readonly database"
 // TestFollowerIsReadOnly checks that a replica rejects every write with SQLite's standard read-only error,
 // whether lsnode is running, was shut down, or was killed.
 func TestFollowerIsReadOnly(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
 	w.commitAndWait(5)

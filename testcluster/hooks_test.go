@@ -36,6 +36,7 @@ func (w *world) epoch(n *testcluster.Node) uint64 {
 // TestHooks checks that the hooks run during a switchover, a failover and a shutdown. The database must
 // already be writable when the promote hook runs, and read-only when the demote hook runs.
 func TestHooks(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Args: calm})
 	hookLog := w.notes()

@@ -14,6 +14,7 @@ import (
 // TestLeaveRemoveRelease has one node leave and removes another. Their replicas must stay read-only, and
 // "lsnode release" must make the removed node's replica writable. The remaining nodes must keep working.
 func TestLeaveRemoveRelease(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 4, Args: calm})
 	first, leaving, dead := w.Nodes[0], w.Nodes[2], w.Nodes[3]
@@ -92,6 +93,7 @@ func TestAddressChanges(t *testing.T) {
 // TestWaitForBookmark checks that "lsnode wait" on a follower succeeds for a bookmark (a commit identifier)
 // from the primary. The command must reject a malformed bookmark.
 func TestWaitForBookmark(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Nonvoters: true})
 	w.commitAndWait(5)

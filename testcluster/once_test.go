@@ -62,6 +62,7 @@ func (w *world) forOnce() notes {
 // must be visible on each node afterwards. The test then crashes the primary during a second command, which
 // must not be rerun automatically.
 func TestOnce(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, 2*time.Minute, testcluster.Options{})

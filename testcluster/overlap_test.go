@@ -74,6 +74,7 @@ func TestOverlapClosesWebSocketsOnlyAtTheSwitch(t *testing.T) {
 }
 
 func TestOverlapHoldsWritesForAMigration(t *testing.T) {
+	testenv.Mission(t)
 	w := startOverlapCluster(t, 1)
 	n := w.Nodes[0]
 
@@ -153,6 +154,7 @@ func TestOverlapMigratesAfterTheWritesInProgress(t *testing.T) {
 }
 
 func TestOverlapKeepsThePreviousRelease(t *testing.T) {
+	testenv.Mission(t)
 	w := startOverlapCluster(t, 1)
 	n := w.Nodes[0]
 	const willFail = "the next start will run it"

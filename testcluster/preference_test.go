@@ -66,6 +66,7 @@ func TestPreferences(t *testing.T) {
 // TestJoinByName checks that a node can join through a peer that is given as a DNS name
 // ("dns:localhost:PORT").
 func TestJoinByName(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 2})
 	_, port, err := net.SplitHostPort(w.Nodes[0].Listen)

@@ -236,6 +236,7 @@ func (w *webCluster) summarize(what string, all []*visitor) (failed []string) {
 // requests may be delayed but must not fail. When the primary is killed, writes may fail, but listed reads through the
 // surviving nodes must succeed.
 func TestProxy(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := startWebCluster(t, 4*time.Minute, "--proxy-sync", "--proxy-replica-paths", "*")
 	end := w.startVisitors(5, false)

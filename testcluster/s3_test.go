@@ -23,9 +23,8 @@ import (
 // that can inject network and server faults.
 type onS3 struct {
 	*archived
-	server         *s3server.Server
-	proxy          *s3server.Proxy
-	directEndpoint string // endpoint without faults, for the test's own reads of the archive
+	server *s3server.Server
+	proxy  *s3server.Proxy
 	// filter holds the faults that imitate another kind of store, and stay in force throughout a test.
 	filter s3server.Faults
 }
@@ -39,10 +38,20 @@ func newOnS3(t *testing.T, limit time.Duration, o testcluster.Options) *onS3 {
 	testenv.Extended(t, "compiles an S3 server")
 	w := newWorld(t, limit, o)
 	a := &onS3{server: startS3(w)}
-	a.directEndpoint = a.server.Endpoint()
 	a.proxy = a.startProxy(w)
 	a.archived = w.archiveTo(s3server.URL(a.proxy.Endpoint(), prefix), a.server.DataDir())
+	a.directEndpoint = a.server.Endpoint()
 	return a
+}
+
+// newArchivedByTier creates a cluster that archives to S3. In the default tier it archives to a directory instead,
+// because the S3 server takes minutes to compile.
+func newArchivedByTier(t *testing.T, limit time.Duration, o testcluster.Options) *archived {
+	t.Helper()
+	if testenv.Quick() {
+		return newArchived(t, limit, o)
+	}
+	return newOnS3(t, limit, o).archived
 }
 
 // setS3Env sets the environment variables that clients of the test S3 servers need. It sets them for the
@@ -90,7 +99,10 @@ func (a *onS3) startProxy(w *world) *s3server.Proxy {
 }
 
 // direct returns the database's archive URL, bypassing the nodes' proxies.
-func (a *onS3) direct() string {
+func (a *archived) direct() string {
+	if a.directEndpoint == "" {
+		return a.url + "/" + testcluster.DatabaseName
+	}
 	return s3server.URL(a.directEndpoint, prefix+"/"+testcluster.DatabaseName)
 }
 
@@ -117,7 +129,7 @@ func (a *archived) restore(url string, args ...string) (restored, error) {
 // checkArchive waits until all commits are archived and restores the database. The restored file must have the
 // same pages and rows as the primary's database. It must also contain every commit that the test's applications
 // have logged, except those lost in a failover. No application may write during the check.
-func (a *onS3) checkArchive(primary *testcluster.Node) restored {
+func (a *archived) checkArchive(primary *testcluster.Node) restored {
 	a.t.Helper()
 	txid := a.waitArchived(primary)
 	r, err := a.restore(a.direct())

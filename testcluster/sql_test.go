@@ -38,6 +38,7 @@ func (w *world) checkSQL(n *testcluster.Node, want, sql string) {
 
 // TestSQLOnAnyNode checks that every node accepts SQL writes, including after the primary is killed.
 func TestSQLOnAnyNode(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
 	first := w.primary()

@@ -193,6 +193,7 @@ func (w *world) checkConcurrentSyncs(primary *testcluster.Node) {
 // TestSyncNeedsMajority checks that a sync needs a quorum and no more: it succeeds with one follower
 // suspended, and times out with both suspended. Followers must reject sync requests and name the primary.
 func TestSyncNeedsMajority(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
 	primary := w.primary()
@@ -248,6 +249,7 @@ func TestSyncNeedsMajority(t *testing.T) {
 // every synced commit. In every other round one follower is suspended, so that only two nodes have the
 // latest commits.
 func TestSyncedSurvivesPrimary(t *testing.T) {
+	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, time.Duration(pick(4, 20))*time.Minute, testcluster.Options{Args: calm})
 	var (

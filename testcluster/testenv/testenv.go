@@ -37,22 +37,6 @@ const (
 	Docker Need = "docker" // a running Docker engine
 )
 
-func ci() bool { return os.Getenv("LSNODE_CI") == "1" }
-
-// Long reports whether the long tier is selected.
-func Long() bool { return os.Getenv("LSNODE_LONG") == "1" }
-
-// ByTier returns the value for the selected tier, typically a number of rounds.
-func ByTier[T any](byDefault, extended, long T) T {
-	switch {
-	case Long():
-		return long
-	case ci():
-		return extended
-	}
-	return byDefault
-}
-
 // Seed returns a seed for a test's random numbers, and logs it. The seed is fixed, so that a test cannot fail by
 // chance, except in the long tier. LSNODE_SEED overrides it.
 func Seed(t testing.TB) uint64 {
@@ -66,17 +50,6 @@ func Seed(t testing.TB) uint64 {
 	}
 	t.Logf("LSNODE_SEED=%d", seed)
 	return seed
-}
-
-// Quick reports whether the default tier is selected.
-func Quick() bool { return ByTier(true, false, false) }
-
-// Extended skips the test in the default tier. The reason says what makes the test slow.
-func Extended(t testing.TB, reason string) {
-	t.Helper()
-	if Quick() {
-		t.Skipf("%s: LSNODE_CI=1 or LSNODE_LONG=1 runs it", reason)
-	}
 }
 
 // Parallel sets how many parallel tests run at a time for each processor, for a package whose tests mostly
