@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -164,5 +165,21 @@ func TestSyncedIsRepeated(t *testing.T) {
 	}
 	if sent != 3 {
 		t.Errorf("the TXID was sent %d times, want 3", sent)
+	}
+}
+
+func TestFollowersExpectHeartbeatsAsOftenAsThePrimarySendsThem(t *testing.T) {
+	nodes := map[string]state.Node{"primary": {}, "voter": {}, "witness": {Witness: true}}
+	for replicas := range 4 * replicasPerRound {
+		for _, follower := range heartbeatTargets(nodes, "primary", 0) {
+			next := 1
+			for next <= maxReplicaRounds && !slices.Contains(heartbeatTargets(nodes, "primary", next), follower) {
+				next++
+			}
+			if got, want := heartbeatSpacing(nodes, "primary", follower), time.Duration(next)*heartbeatInterval; got != want {
+				t.Errorf("with %d read replicas, %s expects a heartbeat every %s, want %s", replicas, follower, got, want)
+			}
+		}
+		nodes[fmt.Sprint("replica", replicas)] = state.Node{Nonvoter: true}
 	}
 }

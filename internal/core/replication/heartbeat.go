@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/replication/quorum"
 	"github.com/lsnode/lsnode/internal/core/replication/role"
@@ -143,11 +144,39 @@ func heartbeatTargets(nodes map[string]state.Node, self string, round int) []str
 		}
 	}
 	slices.Sort(replicas)
-	rounds := min(maxReplicaRounds, 1+(len(replicas)-1)/replicasPerRound)
+	rounds := replicaRounds(len(replicas))
 	for i := round % rounds; i < len(replicas); i += rounds {
 		targets = append(targets, replicas[i])
 	}
 	return targets
+}
+
+// replicaRounds returns over how many rounds the heartbeats to the given number of read replicas are spread.
+func replicaRounds(replicas int) int { return min(maxReplicaRounds, 1+(replicas-1)/replicasPerRound) }
+
+// heartbeatSlack is how late a heartbeat may be before it counts as missed.
+const heartbeatSlack = heartbeatInterval / 2
+
+// MissesHeartbeats reports whether this node should have heard from the given primary by now.
+func MissesHeartbeats(c *cluster.Cluster, primary string) bool {
+	if c.Hears(primary, heartbeatInterval+heartbeatSlack) { // avoids a visit to every member
+		return false
+	}
+	return !c.Hears(primary, heartbeatSpacing(c.State().Nodes, primary, c.Self())+heartbeatSlack)
+}
+
+// heartbeatSpacing returns the usual time between two of the primary's heartbeats to a follower.
+func heartbeatSpacing(nodes map[string]state.Node, primary, follower string) time.Duration {
+	if !nodes[follower].Nonvoter {
+		return heartbeatInterval
+	}
+	replicas := 0
+	for id, node := range nodes {
+		if node.Nonvoter && !node.Witness && id != primary {
+			replicas++
+		}
+	}
+	return time.Duration(replicaRounds(replicas)) * heartbeatInterval
 }
 
 func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *quorum.Ends, sampled time.Time) {

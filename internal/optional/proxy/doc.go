@@ -35,6 +35,7 @@
 //     body ends. If the second wait fails, the response is aborted. A read on the primary may write too, so it waits at
 //     the same points if anything was committed meanwhile, except on a path in Rules.ReplicaPaths.
 //   - A write that the primary could not confirm now is held before the application gets it; see quorumhold.go.
+//   - No request is sent to a primary that has missed its heartbeats, until it proves to be alive; see silence.go.
 //   - All holds of a request last at most a minute, and all waits together 115 seconds; see limits.go.
 //   - The proxy's error pages contain no internal error text.
 //
