@@ -50,7 +50,10 @@ func (h *hold) sendBy() time.Time {
 }
 
 // lasts reports whether the request can be held any longer.
-func (h *hold) lasts() bool { return !h.overLimit && time.Now().Before(h.until) }
+func (h *hold) lasts() bool {
+	mustRespond := h.needsResponse && h.p.closesSoon()
+	return !h.overLimit && !mustRespond && time.Now().Before(h.until)
+}
 
 // admit reports whether the request is within Config.MaxHeld.
 func (h *hold) admit() bool {

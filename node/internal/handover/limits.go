@@ -7,7 +7,8 @@ import "time"
 //	until  limit                                  step
 //	 5 s   maxDrainTime                           proxied write requests end, and a sole voter's SQL writes
 //	15 s   the next row's, less handoverReserve   the application exits
-//	20 s   shutdownBudget, less closingReserve    the last commits reach a successor, or a quorum and the archive
+//	20 s   shutdownBudget, less closingReserve    the last commits reach a successor, or a quorum and the archive;
+//	                                              held requests and forwarded writes end
 //	24 s   shutdownBudget                         the databases are closed, and the hooks run
 //	30 s   KillTimeout                            the service manager kills the node
 //

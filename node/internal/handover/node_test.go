@@ -75,13 +75,15 @@ type testNode struct {
 	// A test sets these fields before it calls the coordinator.
 	stopApp     func() error
 	stopProxies func()
-	onSync      func() error // called after the successor has received the log
-	stepDown    func(context.Context) error
-	onCall      func(method string) error
-	adopting    func() []string
-	stranded    error
-	orphan      string
-	removal     error
+
+	proxiesDeadline time.Time    // as the shutdown has last passed it to Tasks.StopProxies
+	onSync          func() error // called after the successor has received the log
+	stepDown        func(context.Context) error
+	onCall          func(method string) error
+	adopting        func() []string
+	stranded        error
+	orphan          string
+	removal         error
 
 	successorHas map[string]walstream.Position
 }
@@ -184,8 +186,12 @@ func (n *testNode) endTerm() {
 func (n *testNode) stop() error {
 	signalled, signal := context.WithCancel(n.t.Context())
 	running, end := context.WithCancel(n.t.Context())
+	stopProxies := sync.OnceFunc(n.stopProxies)
 	result := n.h.StopWhen(signalled, running, end,
-		Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: sync.OnceFunc(n.stopProxies)})
+		Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: func(deadline time.Time) {
+			n.proxiesDeadline = deadline
+			stopProxies()
+		}})
 	signal()
 	<-running.Done()
 	n.endTerm()

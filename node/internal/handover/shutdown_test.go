@@ -319,3 +319,17 @@ func TestStopUploadsWhileTheApplicationExits(t *testing.T) {
 		},
 	})
 }
+
+func TestProxiesLeaveTimeToCloseTheDatabases(t *testing.T) {
+	cases(t, map[string]func(*testing.T, *testNode){
+		"after a slow application": func(t *testing.T, n *testNode) {
+			n.voters.Store(&[]string{"n1"})
+			n.stopApp = sync.OnceValue(func() error { time.Sleep(10 * time.Second); return nil })
+			signalled := time.Now()
+			testenv.Must(t, n.stop())
+			if got, want := n.proxiesDeadline.Sub(signalled), shutdownBudget-closingReserve; got != want {
+				t.Errorf("the proxies may wait until %s after the signal, want %s", got, want)
+			}
+		},
+	})
+}

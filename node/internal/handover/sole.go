@@ -46,7 +46,7 @@ func (s shutdown) endRequests(ctx context.Context, r *role.Session) {
 	sql.Go(func() { s.FinishSQL(draining) })
 	s.Proxies.AwaitWrites(draining, left-proxyGrace)
 	s.catchUp(ctx, r)
-	s.StopProxies()
+	s.StopProxies(time.Now().Add(s.deadline.transferLeft()))
 }
 
 // catchUp waits for the scans and the upload of a backlog, which can take long, while the proxies still serve reads. It

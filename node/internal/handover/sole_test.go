@@ -156,7 +156,7 @@ func TestSoleVoterEndsRequestsBeforeItsLastUpload(t *testing.T) {
 		d.LastSync.Store(flush())
 		signalled, signal := context.WithCancel(n.t.Context())
 		running, end := context.WithCancel(n.t.Context())
-		result := n.h.StopWhen(signalled, running, end, Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: func() {}})
+		result := n.h.StopWhen(signalled, running, end, Tasks{Failed: context.Background(), StopApp: n.stopApp, StopProxies: func(time.Time) {}})
 		signal()
 		<-running.Done()
 		n.wantWrite("app", accepted)
