@@ -55,17 +55,17 @@ func (r *replay) discard() {
 	}
 }
 
-// growLocked makes room in buf for the bytes that have been read, and reports whether the limits allow that. It
+// makeRoomLocked lets buf take the given number of bytes, and reports whether the limits allow that. It
 // allocates a body of known length once, because discarded buffers would occupy several times the budget.
-func (r *replay) growLocked() bool {
-	if r.read <= int64(cap(r.buf)) {
+func (r *replay) makeRoomLocked(needed int64) bool {
+	if needed <= budget.Free || needed <= int64(cap(r.buf)) {
 		return true
 	}
-	size := min(2*r.read, maxReplay)
+	size := min(2*needed, maxReplay)
 	if r.length > 0 && r.length <= maxReplay {
 		size = r.length
 	}
-	if r.read > size || !r.claim.Raise(size) {
+	if needed > size || !r.claim.TryRaise(size) {
 		return false
 	}
 	r.buf = append(make([]byte, 0, size), r.buf...)
@@ -105,7 +105,7 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	r.off = b.read
 	switch {
 	case b.overflowed.Load():
-	case b.read <= budget.Free, !r.last && b.growLocked():
+	case b.read <= budget.Free, !r.last && b.makeRoomLocked(b.read):
 		b.buf = append(b.buf, p[:n]...)
 	default:
 		b.overflowed.Store(true)

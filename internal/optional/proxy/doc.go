@@ -68,8 +68,8 @@
 // To resend a request, the proxy buffers up to 1 MiB of its body. A body of up to 16 KiB is always buffered. Larger
 // bodies share 16 MiB per node, of which a quarter is reserved for those of up to 128 KiB. A body that does not fit
 // is streamed without a buffer. A follower then sends the body only when the primary is ready for it. That takes one
-// more round trip, and lets the request wait for a switchover or a restart. A follower also sends every body without
-// a Content-Length in that way.
+// more round trip, and lets the request wait for a switchover or a restart. A body without a Content-Length
+// gets one if it ends soon within that buffer; see length.go. Otherwise a follower sends it in that way too.
 //
 // Servers such as Puma reserve a thread for each open connection, while requests on other connections wait. The proxy
 // therefore closes a connection to the application after 2 ms of idleness, and reuses none that is older than 100 ms.

@@ -42,6 +42,9 @@ func connectHTTP2(t *testing.T, p *Proxy) streamClient {
 func (c streamClient) start(ctx context.Context, method, path string, body io.Reader) <-chan *http.Response {
 	r, err := http.NewRequestWithContext(ctx, method, "https://shop.example"+path, body)
 	testenv.Must(c.t, err)
+	if _, ok := body.(*endlessUpload); ok {
+		r.ContentLength = 1 << 40 // the proxy would buffer the start of a body without a length
+	}
 	done := make(chan *http.Response, 1)
 	go func() {
 		resp, _ := c.conn.RoundTrip(r)

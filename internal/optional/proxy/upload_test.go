@@ -54,6 +54,7 @@ func TestOneContinue(t *testing.T) {
 
 // A response reaches the client while the client is still sending the request body.
 func TestResponseDuringUpload(t *testing.T) {
+	testenv.Extended(t, "pauses each body for a second")
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			control := http.NewResponseController(rw)
@@ -128,8 +129,8 @@ func TestUploadWithIdempotencyKeyIsSentOnce(t *testing.T) {
 			}
 		})
 		for _, code := range []int{http.StatusOK, http.StatusBadGateway} {
-			conn, in := startPost(t, w.node("n1"), key+": k\r\nTransfer-Encoding: chunked")
-			fmt.Fprint(conn, "3\r\nabc\r\n0\r\n\r\n")
+			conn, in := startPost(t, w.node("n1"), fmt.Sprint(key, ": k\r\nContent-Length: ", maxDirectBody+1))
+			fmt.Fprint(conn, strings.Repeat("x", maxDirectBody+1))
 			wantStatus(t, in, code)
 		}
 		if got := w.node("n1").requests(); got != 2 {

@@ -44,7 +44,12 @@ type Claim struct {
 
 // Raise increases the claim to size bytes, and reports whether the budget allows that. If not, the claim drops to zero
 // in the same step, so that requests which grow concurrently cannot all fail.
-func (c *Claim) Raise(size int64) bool {
+func (c *Claim) Raise(size int64) bool { return c.raise(size, false) }
+
+// TryRaise is like [Claim.Raise] for a caller that keeps its memory after a failure. The claim then stays unchanged.
+func (c *Claim) TryRaise(size int64) bool { return c.raise(size, true) }
+
+func (c *Claim) raise(size int64, keep bool) bool {
 	if size <= Free {
 		return true
 	}
@@ -54,16 +59,18 @@ func (c *Claim) Raise(size int64) bool {
 	if size <= c.size {
 		return true
 	}
-	b.used -= c.size
-	c.size = 0
 	limit := b.limit
 	if size > medium && !c.Urgent {
 		limit -= limit / 4
 	}
-	if c.released || b.used+size > limit {
+	if c.released || b.used-c.size+size > limit {
+		if !keep {
+			b.used -= c.size
+			c.size = 0
+		}
 		return false
 	}
-	b.used += size
+	b.used += size - c.size
 	c.size = size
 	return true
 }
