@@ -198,6 +198,46 @@ func TestTLSReplacesAVisitorsForwardedHeaders(t *testing.T) {
 	}
 }
 
+func TestHTTPSNarrowsTheDefaultTrust(t *testing.T) {
+	const private, loopback = "10.0.0.9", "127.0.0.1"
+	listed := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+		return func(rw http.ResponseWriter, r *http.Request) { fmt.Fprint(rw, r.Header) }
+	})
+	p, certificates := w.node("n2").proxy, new(fakeCertificates)
+	certificates.set(siteCertificate)
+	p.https.certificates = certificates
+	for _, tt := range []struct {
+		scheme, from string
+		servesHTTPS  bool
+		trusted      []netip.Prefix
+		want         bool
+	}{
+		{"https", private, true, nil, false},
+		{"https", loopback, true, nil, false},
+		{"https", private, true, listed, true},
+		{"http", private, true, nil, false},
+		{"http", loopback, true, nil, true},
+		{"http", private, true, listed, true},
+		{"http", loopback, true, listed, false},
+		{"http", private, false, nil, true},
+	} {
+		p.cfg.Rules.Trusted = tt.trusted
+		p.https.record(tt.servesHTTPS, nil)
+		for _, name := range []string{"X-Forwarded-For", "X-Real-Ip", "X_real_ip", "X-Forwarded-Host", "Forwarded"} {
+			for _, method := range []string{"GET", "POST"} { // n2 handles the GET, and n1 the POST
+				r, response := httptest.NewRequestWithContext(t.Context(), method, tt.scheme+"://shop.example/", nil), httptest.NewRecorder()
+				r.RemoteAddr, r.Header = tt.from+":1", http.Header{name: {"claimed"}, "X-Forwarded-Proto": {"https"}}
+				p.ServeHTTP(response, r)
+				seen := response.Body.String()
+				if !strings.Contains(seen, "X-Forwarded-Proto:[https]") || strings.Contains(seen, "claimed") != tt.want {
+					t.Errorf("%+v, %s with %s: status %d, and the application saw %s", tt, method, name, response.Code, seen)
+				}
+			}
+		}
+	}
+}
+
 // dialTLS connects to address over TLS without HTTP/2, and sends a request line and extra header lines.
 func dialTLS(t *testing.T, address, line, header string) rawClient {
 	t.Helper()
