@@ -64,7 +64,6 @@ const (
 	DeployMigrating      DeployStep = "running the command of lsnode once"
 	DeployStartingWorker DeployStep = "starting the job worker"
 	DeployRetiring       DeployStep = "stopping the previous release"
-	DeployAfterRollback  DeployStep = "restarting the same release after a rollback"
 )
 
 // RestartApp is a request to restart the application.
@@ -74,6 +73,9 @@ type RestartApp struct {
 	// AfterFailure means that the restart replaces a release that has failed after it started together with its node. The
 	// primary then counts failed writes again, as after a failed restart.
 	AfterFailure bool
+	// Database and Bookmark, if set, name a commit, such as a rollback. Each host restarts only once its replica shows that
+	// commit. If a host lacks it after a minute, the others restart, and the request fails.
+	Database, Bookmark string
 }
 
 // Values of RestartStep.Step.
@@ -114,7 +116,12 @@ func (c *Client) RestartApp(ctx context.Context, req RestartApp, report func(Res
 	if req.AfterFailure {
 		query.Set("after_failure", "true")
 	}
-	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/restart-app", query: query})
+	path := "/v1/restart-app"
+	if req.Database != "" { // An older node rejects this path. It would ignore a mere parameter, and restart too early.
+		path = databasePath(req.Database, "restart-app")
+		query.Set("bookmark", req.Bookmark)
+	}
+	resp, err := c.open(ctx, request{method: http.MethodPost, path: path, query: query})
 	if err != nil {
 		return RestartStep{}, err
 	}

@@ -28,35 +28,7 @@ func imageOf(t *testing.T, path string) dbfile.Content {
 // rollBack rolls the node's database back to the given content.
 func (s *testNode) rollBack(to dbfile.Content) (int, error) {
 	s.t.Helper()
-	done, err := s.d.RollBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
-	return done.Pages, err
-}
-
-func TestRollbackReportsAChangeOfTheSchema(t *testing.T) {
-	t.Parallel()
-	primary := newTestNode(t)
-	dbtest.CreateTable(t, primary.path)
-	defer primary.lead(1)()
-	app := dbtest.NewApplication(t, primary.path)
-	app.Insert(1)
-	earlier := imageOf(t, primary.path)
-	for sql, want := range map[string]bool{
-		"INSERT INTO t VALUES(2);":          false,
-		"ANALYZE; VACUUM;":                  false,
-		"CREATE TABLE u(a); DROP TABLE u;":  false,
-		"ALTER TABLE t ADD COLUMN b;":       true,
-		"CREATE INDEX i ON t(a);":           true,
-		"CREATE VIEW v AS SELECT a FROM t;": true,
-		"PRAGMA user_version=2;":            true,
-	} {
-		app.Run(sql)
-		_, err := primary.d.Flush(t.Context())
-		testenv.Must(t, err)
-		done, err := primary.d.RollBack(t.Context(), earlier, func(walstream.Position) error { return nil }, func() bool { return true })
-		if err != nil || done.SchemaChanged != want {
-			t.Errorf("after %s, RollBack() = %+v, %v, want SchemaChanged: %t", sql, done, err, want)
-		}
-	}
+	return s.d.RollBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
 }
 
 // Restoring a live database to an earlier state takes a single commit, whether the database grows or shrinks.

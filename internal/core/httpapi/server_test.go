@@ -275,6 +275,8 @@ func TestChanging(t *testing.T) {
 		{"POST", "/v1/databases/app/snapshot", auth, 200, `{"database":"app","txid":"0000000000000007","checksum":"8000000000000001","archive":"file:///a"}`},
 		{"POST", "/v1/databases/app/test-archive", auth, 200, `{"database":"app","txid":"0000000000000007","archive":"file:///a"}`},
 		{"POST", "/v1/databases/app/rollback?txid=0000000000000007&or_before=true", auth, 200, `{"database":"app","from":"0000000000000009","to":"0000000000000006","time":"2006-01-02T15:04:05Z","txid":"","bookmark":"","pages":0}`},
+		{"POST", "/v1/databases/app/restart-app", auth, 400, `{"error":"restart the application: parse \"\": not a bookmark: it must begin with \"lsb1-\""}`},
+		{"POST", "/v1/databases/app/rollback?txid=0000000000000007&restart=true", auth, 200, `{"database":"app","from":"0000000000000009","to":"0000000000000007","time":"2006-01-02T15:04:05Z","txid":"","bookmark":"","pages":0,"restart":{"warnings":["` + restartIgnored + `"]}}`},
 		{"POST", "/v1/databases/app/rollback", auth, 400, `{"error":"rollback: specify the restore point with either ?timestamp=RFC3339 or ?txid= and 16 hex digits"}`},
 		{"POST", "/v1/databases/app/rollback?txid=0000000000000007&timestamp=2006-01-02T15:04:05Z", auth, 400, `{"error":"rollback: specify the restore point with either ?timestamp=RFC3339 or ?txid= and 16 hex digits"}`},
 		{"POST", "/v1/databases/app/rollback?txid=7", auth, 400, `{"error":"rollback: parse \"7\": expected 16 hex digits"}`},
@@ -302,7 +304,7 @@ func TestChanging(t *testing.T) {
 }
 
 func TestChangingNeedsTheToken(t *testing.T) {
-	for _, target := range []string{"/v1/switchover", "/v1/databases/app/rollback?txid=0000000000000007", "/v1/databases/app/snapshot", "/v1/databases/app/test-archive", "/v1/leave", "/v1/remove?node=n2", "/v1/drill?kind=kill",
+	for _, target := range []string{"/v1/switchover", "/v1/databases/app/rollback?txid=0000000000000007", "/v1/databases/app/restart-app", "/v1/databases/app/snapshot", "/v1/databases/app/test-archive", "/v1/leave", "/v1/remove?node=n2", "/v1/drill?kind=kill",
 		"/v1/pause", "/v1/resume", "/v1/reseed?node=n2", "/v1/databases/app/register?path=/x", "/v1/databases/app/unregister",
 		"/v1/databases/app/backfill?sink=crm&table=t",
 	} {

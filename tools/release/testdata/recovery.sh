@@ -43,7 +43,7 @@ curl -fsS http://$HOST1/ | grep -q Store || fail "the new code does not run"
 works code-only
 
 echo "== $undo"
-ssh root@$HOST3 "$undo --yes" >undone 2>&1 || fail "$(cat undone)"
+ssh root@$HOST3 "$undo --yes --no-restart" >undone 2>&1 || fail "$(cat undone)"
 grep 'undoes the migration "python3 app.py migrate.sql"' undone || fail "the migration is not named: $(cat undone)"
 [ "$(query "$(primary)" "SELECT count(*) FROM sqlite_master WHERE name = 'prices'")" = 0 ] || fail "the migration was not undone"
 ssh root@$HOST1 lsnode restart-app || fail "the application does not restart after the rollback"

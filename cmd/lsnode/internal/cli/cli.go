@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ type cli struct {
 	History    historyCmd    `cmd:"" help:"Show past failovers and switchovers. Each has its cause, its steps and the length of the write outage."`
 	Drill      drillCmd      `cmd:"" help:"Test a real failover and report how it went. It performs a switchover, or kills lsnode on the primary."`
 	Undo       undoCmd       `cmd:"" help:"Print SQL that reverses a mistake and keeps all later writes. It only reads the archive, and changes nothing."`
-	Rollback   rollbackCmd   `cmd:"" help:"Roll a live database back to an earlier point in time. The rollback is a new transaction, and the archive keeps the commits that it undoes. Unless it undoes a migration, it restarts the application that lsnode runs."`
+	Rollback   rollbackCmd   `cmd:"" help:"Roll a live database back to an earlier point in time. The rollback is a new transaction, and the archive keeps the commits that it undoes. If lsnode runs the application, the command asks whether to restart it."`
 	Snapshot   snapshotCmd   `cmd:"" help:"Write a full snapshot of a database to the archive now. It prints the snapshot's transaction ID."`
 	Leave      leaveCmd      `cmd:"" help:"Remove this node from its cluster and stop it."`
 	Remove     removeCmd     `cmd:"" help:"Remove dead nodes from the cluster."`
@@ -86,6 +87,8 @@ type app struct {
 	// level is the name of the log level. Parsing the command line sets it, and so does a configuration reload.
 	level    string
 	logLevel slog.LevelVar // minimum level of the loggers that app.logger returns
+	// answers reads the answers to prompts from in. All prompts share it, because it may read ahead.
+	answers *bufio.Scanner
 	// interrupted is set if the user's command under "once" or "on-primary" has died from SIGINT.
 	interrupted bool
 	// restartWarnings holds the warnings that restartApp has printed, so that setup does not repeat them.

@@ -30,7 +30,6 @@ import (
 
 // fakeNode is a fake backend for a real API server.
 type fakeNode struct {
-	restarts           atomic.Int32 // requested after a rollback
 	switchoverDeadline atomic.Pointer[time.Time]
 
 	httpapi.Backend // nil; the tests call only the methods below
@@ -116,9 +115,12 @@ func (n *fakeNode) Verify(_ context.Context, db string, deep bool) (api.Verified
 	return v, n.record(fmt.Sprintf("verify %s %t", db, deep))
 }
 func (n *fakeNode) Rollback(_ context.Context, db string, to api.Point, preview bool) (api.RolledBack, error) {
-	back := api.RolledBack{Database: db, From: "0000000000000012", To: "0000000000000010", Time: "2026-05-06T07:08:09Z"}
+	back := api.RolledBack{Database: db, From: "0000000000000012", To: "0000000000000010", Time: "2026-05-06T07:08:09Z", Tenant: db == "acme"}
+	if db == "migrated" {
+		back.Undone = &api.Undone{Tasks: []api.UndoneTask{{ID: "v2", Command: "rake db:migrate"}}}
+	}
 	if !preview {
-		back.TXID, back.Bookmark, back.Pages = "0000000000000013", "lsb1-x", 4
+		back.TXID, back.Bookmark, back.Pages = "0000000000000013", rollbackBookmark, 4
 	}
 	return back, n.record(fmt.Sprintf("rollback %s %s %s %t", db, to.TXID, to.Time.UTC().Format(time.RFC3339), preview))
 }
@@ -154,8 +156,7 @@ func startNodeTLS(t *testing.T, tlsConfig *tls.Config, token string, status api.
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		restart := func(context.Context, api.RolledBack) *api.RollbackRestart { n.restarts.Add(1); return nil }
-		done <- httpapi.New(httpapi.Config{Backend: n, RestartAfterRollback: restart, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
+		done <- httpapi.New(httpapi.Config{Backend: n, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -406,10 +407,10 @@ func TestRollback(t *testing.T) {
 		code     int
 		out, err string
 	}{
-		{"--timestamp 2026-05-06T07:10:00Z", "yes\n", []string{preview, really}, 0, "lsb1-x\n", "app is at commit 18. Rolling back to commit 16 ("},
+		{"--timestamp 2026-05-06T07:10:00Z", "yes\n", []string{preview, really}, 0, rollbackBookmark + "\n", "app is at commit 18. Rolling back to commit 16 ("},
 		{"--timestamp 2026-05-06T07:10:00Z", "no\n", []string{preview}, 1, "", "2 commits"},
 		{"--timestamp 2026-05-06T07:10:00Z", "", []string{preview}, 1, "", "not confirmed"},
-		{"--txid 16 --yes", "", []string{really}, 0, "lsb1-x\n", "commit 19 changed 4 pages. To undo this, roll back to commit 18."},
+		{"--txid 16 --yes", "", []string{really}, 0, rollbackBookmark + "\n", "commit 19 changed 4 pages. To undo this, roll back to commit 18."},
 		{"--yes", "", nil, 2, "", "pass --timestamp T or --txid X"},
 		{"--yes --txid 1 --timestamp 1h", "", nil, 2, "", "cannot be used together"},
 		{"--yes --txid x", "", nil, 2, "", "invalid transaction ID \"x\"; use 16 hex digits or a decimal number"},

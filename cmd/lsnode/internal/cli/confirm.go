@@ -12,15 +12,23 @@ func (a *app) confirm(question string) error { return a.confirmWith("--yes", que
 // confirmWith prompts the user and returns an error unless the answer is "yes". The error names the given
 // flag as the way to skip the prompt.
 func (a *app) confirmWith(flag, question string) error {
-	a.messagef("%s [yes/no] ", question)
-	answer := ""
-	if a.in != nil {
-		scanner := bufio.NewScanner(a.in)
-		scanner.Scan() // if nothing can be read, the answer is empty, which counts as "no"
-		answer = strings.TrimSpace(scanner.Text())
-	}
-	if !strings.EqualFold(answer, "yes") {
+	if a.prompt(question) != "yes" {
 		return fmt.Errorf("not confirmed, so nothing was done; pass %s to skip the prompt", flag)
 	}
 	return nil
+}
+
+// prompt prints a question, and returns the next line of standard input in lower case. If nothing can be read, the answer is empty.
+func (a *app) prompt(question string) string {
+	a.messagef("%s [yes/no] ", question)
+	if a.in == nil {
+		return ""
+	}
+	if a.answers == nil {
+		a.answers = bufio.NewScanner(a.in)
+	}
+	if !a.answers.Scan() {
+		return ""
+	}
+	return strings.ToLower(strings.TrimSpace(a.answers.Text()))
 }

@@ -106,7 +106,7 @@ var examples = map[string][]example{
 	"rollback": {
 		{"lsnode rollback app --timestamp 1h30m",
 			"roll back 90 minutes, after confirmation"},
-		{"lsnode rollback app --txid 4711 --yes", "roll back to transaction 4711 without confirmation"},
+		{"lsnode rollback app --txid 4711 --yes --restart", "roll back to transaction 4711 without confirmation, and restart the application"},
 	},
 	"snapshot": {
 		{"lsnode snapshot app", "take a snapshot before a migration"},

@@ -40,13 +40,10 @@ func (c *restartAppCmd) Run(a *app) error {
 		Nodes []api.RestartStep `json:"nodes"`
 	}
 	err = a.restartApp(&c.localFlags, client, api.RestartApp{Node: c.Node, Timeout: c.Timeout}, func(step api.RestartStep) {
-		line := fmt.Sprintf("%s: restarted, healthy after %.1f s\n", printable(step.Node), step.Seconds)
-		switch step.Step {
-		case api.RestartBegun:
-			a.messagef("%s: restarting the application\n", printable(step.Node))
+		line := restartLine(step)
+		if step.Step == api.RestartBegun {
+			a.messagef("%s", line)
 			return
-		case api.RestartSkipped:
-			line = fmt.Sprintf("%s: skipped: %s\n", printable(step.Node), printable(step.Text))
 		}
 		if result.Nodes = append(result.Nodes, step); c.JSON {
 			a.messagef("%s", line)
@@ -58,6 +55,17 @@ func (c *restartAppCmd) Run(a *app) error {
 		return err
 	}
 	return c.show(a, result, func() error { return nil })
+}
+
+// restartLine returns the line of output for one host's step.
+func restartLine(step api.RestartStep) string {
+	switch step.Step {
+	case api.RestartBegun:
+		return fmt.Sprintf("%s: restarting the application\n", printable(step.Node))
+	case api.RestartSkipped:
+		return fmt.Sprintf("%s: skipped: %s\n", printable(step.Node), printable(step.Text))
+	}
+	return fmt.Sprintf("%s: restarted, healthy after %.1f s\n", printable(step.Node), step.Seconds)
 }
 
 // restartApp asks the node behind client to restart the application, and passes each progress step to the

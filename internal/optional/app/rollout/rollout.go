@@ -12,6 +12,8 @@
 // A restart of one named host has no order to protect, so it takes no lock and survives a change of primary. Deploy
 // tools start such restarts on all hosts at once, and a follower that waits for a migration must not keep the primary
 // from running it. Each host still runs one restart at a time.
+//
+// A rollout can name a [Commit], such as a rollback. Each host then restarts only once its replica shows that commit.
 package rollout
 
 import (
@@ -109,6 +111,8 @@ type Cluster interface {
 	// Check prepares for a rolling restart by asking whether a node runs an application (--exec). It returns an
 	// error if the node could not restart its application now.
 	Check(ctx context.Context, node string) (hasApplication bool, err error)
+	// AwaitCommit blocks until a process that the node restarts would read the commit.
+	AwaitCommit(ctx context.Context, node string, commit Commit) error
 	// Restart blocks until the node has restarted its application, or has failed to.
 	Restart(ctx context.Context, node string, req Restart) (Result, error)
 	// Waiting returns why the node's application waits in "lsnode once", or "" if it is not known to wait.
@@ -125,6 +129,9 @@ type rollout struct {
 	skipped bool // an ephemeral host was skipped, which may have had an application
 
 	primaryCalls []once.Call // see [Restart]
+
+	commit   Commit // zero unless the request names one
+	outdated []Host // the live hosts that were left out although the request names a commit
 }
 
 // Run restarts the application on the selected nodes, one at a time, and returns the final outcome. The self
@@ -141,6 +148,9 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 	}
 	r := &rollout{cluster: c, primary: hosts[at], report: report, oneHost: req.Node != "",
 		lock: LockRequest{Owner: rand.Text(), Node: self, Epoch: epoch}}
+	if req.Database != "" {
+		r.commit = Commit{Database: req.Database, Bookmark: req.Bookmark, Timeout: min(req.Timeout, commitTimeout)}
+	}
 	hosts, err := selectHosts(hosts, primary, req.Node)
 	if err != nil {
 		return failure("%v", err)
@@ -156,16 +166,28 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 		return failure("%v; nothing was restarted", err)
 	}
 	for i, h := range targets {
+		lag := r.awaitCommit(ctx, h)
 		if err := r.mayContinue(ctx); err != nil {
-			return failure("%v%s", err, notRestarted(slices.Concat(targets[i:], down)))
+			return failure("%v%s", err, notRestarted(slices.Concat(r.outdated, targets[i:], down)))
+		}
+		switch {
+		case lag != nil && h.ID == primary: // the other hosts would wait for its migrations
+			return failure("%s: %v; nothing was restarted, so run lsnode restart-app", h.Name, lag)
+		case lag != nil:
+			r.outdated = append(r.outdated, h)
+			report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: lag.Error()})
+			continue
 		}
 		if result := r.restart(ctx, h, req); result.Error != "" {
-			end := failure("%s: %s%s", h.Name, result.Error, notRestarted(slices.Concat(targets[i+1:], down)))
+			end := failure("%s: %s%s", h.Name, result.Error, notRestarted(slices.Concat(r.outdated, targets[i+1:], down)))
 			end.Node, end.Output, end.Kept = h.Name, result.Output, result.Kept
 			return end
 		}
 	}
 	switch {
+	case len(r.outdated) > 0:
+		return failure("not restarted: %s; run lsnode restart-app --node NAME for each such node when lsnode status shows that it has caught up",
+			names(slices.Concat(r.outdated, down)))
 	case len(down) > 0:
 		return failure("cannot reach %s; run lsnode restart-app --node NAME for each such node when it is back", names(down))
 	case len(targets) == 0 && req.Node != "":
@@ -234,6 +256,9 @@ func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host
 		switch {
 		case err != nil && h.Ephemeral:
 			r.skipEphemeral(h, err.Error())
+			if r.awaitsCommit() { // its application may keep serving the rows from before that commit
+				r.outdated = append(r.outdated, h)
+			}
 		case err != nil:
 			return nil, nil, fmt.Errorf("%s: %w", h.Name, err)
 		case has:
