@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/net/idna"
+
 	"github.com/lsnode/lsnode/internal/sys/lazyregexp"
 )
 
@@ -33,6 +35,18 @@ func HTTPSNames(values []string) (names []string) {
 	return slices.Compact(names)
 }
 
+func isHostName(name string) bool {
+	return len(name) <= maxHostName && hostNamePattern.MatchString(name)
+}
+
+// invalidNameError explains why a value of --https is no host name.
+func invalidNameError(name string) error {
+	if ascii, err := idna.Lookup.ToASCII(name); err == nil && isHostName(ascii) {
+		return fmt.Errorf("--https %q: a certificate needs the name's ASCII form; pass --https %s", name, ascii)
+	}
+	return fmt.Errorf("--https %q: expected a DNS name in ASCII, such as app.example.com, without a scheme or a port", name)
+}
+
 // validateHTTPSNames checks the cluster's names and the authority's URL.
 func (c Config) validateHTTPSNames() (errs []error) {
 	names := HTTPSNames(c.HTTPS)
@@ -46,8 +60,8 @@ func (c Config) validateHTTPSNames() (errs []error) {
 		case name == HTTPSOff:
 		case strings.HasPrefix(name, "*."):
 			errs = append(errs, fmt.Errorf("--https %q: lsnode cannot order a wildcard; list each name, or use --https-cert", name))
-		case len(name) > maxHostName || !hostNamePattern.MatchString(name):
-			errs = append(errs, fmt.Errorf("--https %q: expected a DNS name in ASCII, such as app.example.com, without a scheme or a port", name))
+		case !isHostName(name):
+			errs = append(errs, invalidNameError(name))
 		}
 	}
 	if c.HTTPSACME == "" {

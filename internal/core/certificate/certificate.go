@@ -218,6 +218,9 @@ func (c *Certificate) readLocked() error {
 		c.log.Warn("the "+c.files.protocol()+" certificate has expired; clients that verify it will reject it", "file", c.files.Cert,
 			"expired", pair.Leaf.NotAfter)
 	}
+	if err := checkIntermediate(c.files, pair); err != nil {
+		c.log.Warn("the chain of the HTTPS certificate may be incomplete", "error", err)
+	}
 	c.pair, c.pool = pair, pool
 	return nil
 }

@@ -1,6 +1,9 @@
 package certificate
 
 import (
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
 	"log/slog"
@@ -43,6 +46,49 @@ func TestChainIsServedWholeOrRejected(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %s, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestEncryptedKeyIsNamedAsTheCause(t *testing.T) {
+	files := proxyFiles(t)
+	testenv.Must(t, testcert.Write(testcert.New("site.test"), files.Cert, files.Key))
+	for _, block := range []pem.Block{
+		{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("ciphertext")},
+		{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED"}, Bytes: []byte("ciphertext")},
+	} {
+		testenv.Must(t, os.WriteFile(files.Key, pem.EncodeToMemory(&block), 0o600))
+		if err := Inspect(files); !strings.Contains(fmt.Sprint(err), "encrypted with a passphrase") {
+			t.Errorf("%s: %v", block.Type, err)
+		}
+	}
+}
+
+func TestMissingIntermediateIsAWarning(t *testing.T) {
+	files, site := proxyFiles(t), testcert.New("site.test")
+	testenv.Must(t, testcert.Write(site, files.Cert, files.Key))
+	issuer := &x509.Certificate{Subject: pkix.Name{CommonName: "Intermediate"}}
+	issued, err := x509.CreateCertificate(rand.Reader, site.Leaf, issuer, site.Leaf.PublicKey, testcert.New().PrivateKey)
+	testenv.Must(t, err)
+	for name, c := range map[string]struct {
+		chain        [][]byte
+		proxy, warns bool
+	}{
+		"only the leaf": {[][]byte{issued}, true, true},
+		"a chain":       {[][]byte{issued, site.Leaf.Raw}, true, false},
+		"self-signed":   {[][]byte{site.Leaf.Raw}, true, false},
+		"the HTTP API":  {[][]byte{issued}, false, false},
+	} {
+		var text []byte
+		for _, der := range c.chain {
+			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+		}
+		testenv.Must(t, os.WriteFile(files.Cert, text, 0o644))
+		var log strings.Builder
+		files.Proxy = c.proxy
+		_, err := Open(files, nil, nil, slog.New(slog.NewTextHandler(&log, nil)))
+		if err != nil || strings.Contains(log.String(), "no intermediate certificate") != c.warns || (Inspect(files) != nil) != c.warns {
+			t.Errorf("%s: error %v, log %q", name, err, &log)
 		}
 	}
 }

@@ -73,7 +73,12 @@ func (f *Findings) unusableFiles(files *certificate.Certificate) {
 
 // certificates records the findings about the cluster's certificates.
 func (f *Findings) certificates(p *Proxies) {
-	if p.isBehindWebServer() && p.Site.Certificate("") != nil {
+	taken := p.proxyOnHTTPSPort()
+	switch {
+	case taken != "" && p.Site.Status(time.Now()) != nil:
+		f.problem("give --proxy the port for plain HTTP, such as 80; lsnode opens port 443 by itself",
+			"%s cannot serve the cluster's --https, because its proxy on %s serves plain HTTP on port 443", f.node, taken).Code = api.CodeHTTPS
+	case p.isBehindWebServer() && p.Site.Certificate("") != nil:
 		f.notice("move the proxy to port 80, unless a web server in front of it serves HTTPS",
 			"%s does not serve the cluster's certificate, because its proxy listens on %s instead of port 80",
 			f.node, p.Config.Proxies[0].Listen).Code = api.CodeHTTPS

@@ -45,6 +45,17 @@ func (p *Proxies) isBehindWebServer() bool {
 	return len(c.Proxies) > 0 && c.HTTPSCert == "" && !proxy.IsOnPort80(c.Proxies[0].Listen)
 }
 
+// proxyOnHTTPSPort returns the address of a proxy that occupies this host's port for HTTPS, or "". A host's own flags for HTTPS
+// rule that out, but the cluster's names may come from another host.
+func (p *Proxies) proxyOnHTTPSPort() string {
+	for _, route := range p.Config.Proxies {
+		if certificate.TakesHTTPSPort(route.Listen, p.Config.Proxies[0].Listen) {
+			return route.Listen
+		}
+	}
+	return ""
+}
+
 // newProxy returns a proxy with the given configuration, to which it adds the certificates if that is the first proxy.
 func (p *Proxies) newProxy(cfg proxy.Config) (*proxy.Proxy, error) {
 	if cfg.Number > 0 {
