@@ -44,6 +44,7 @@ func TestHTTPSRecordTakesOnlyTheNextRevision(t *testing.T) {
 
 func TestRecoveryKeepsTheCertificateButNotTheAccount(t *testing.T) {
 	s := &State{Nodes: map[string]Node{"a": {ID: "a"}}, HTTPS: httpsRecord(1)}
+	s.HTTPS.Account.Former, s.HTTPS.Account.Retired = []string{"former"}, []PrivateKey{PrivateKey("planted")}
 	next, err := s.Recover("a", 0)
 	testenv.Must(t, err)
 	want := httpsRecord(1)
@@ -55,6 +56,7 @@ func TestRecoveryKeepsTheCertificateButNotTheAccount(t *testing.T) {
 func TestPrivateKeyIsNotPrinted(t *testing.T) {
 	var out strings.Builder
 	h := httpsRecord(1)
+	h.Account.Retired = []PrivateKey{h.Account.Key}
 	fmt.Fprintf(&out, "%v %+[1]v %#[1]v %s %[2]x %[2]q", h, h.Account.Key)
 	slog.New(slog.NewTextHandler(&out, nil)).Info("", "record", h)
 	slog.New(slog.NewJSONHandler(&out, nil)).Info("", "key", h.Account.Key)

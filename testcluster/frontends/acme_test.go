@@ -48,14 +48,15 @@ func preparePebble(t *testing.T) {
 }
 
 // startPebble starts a Pebble whose API has the given port, and returns its root certificate. It needs [preparePebble].
-func startPebble(t *testing.T, port int, lifetime time.Duration) *x509.CertPool {
+func startPebble(t *testing.T, port int, lifetime time.Duration, variables ...string) *x509.CertPool {
 	t.Helper()
 	dir := t.TempDir()
 	cert, key := localCertificate(t, dir)
 	address, management := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+1000)
-	serve(t, dir, "pebble", "-dnsserver", "127.0.0.1:8053", "-config", write(t, dir, "pebble.json", fmt.Sprintf(`{"pebble": {
+	config := write(t, dir, "pebble.json", fmt.Sprintf(`{"pebble": {
 		"listenAddress": %q, "managementListenAddress": %q, "httpPort": 80, "tlsPort": 443,
-		"certificate": %q, "privateKey": %q, "certificateValidityPeriod": %.0f}}`, address, management, cert, key, lifetime.Seconds())))
+		"certificate": %q, "privateKey": %q, "certificateValidityPeriod": %.0f}}`, address, management, cert, key, lifetime.Seconds()))
+	serve(t, dir, slices.Concat([]string{"env"}, variables, []string{"pebble", "-dnsserver", "127.0.0.1:8053", "-config", config})...)
 	awaitPort(t, address)
 	awaitPort(t, management)
 	resp, err := http.Get("https://" + management + "/roots/0")

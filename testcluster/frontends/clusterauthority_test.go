@@ -31,17 +31,19 @@ type recordingAuthority struct {
 	roots  *x509.CertPool
 	pebble *httputil.ReverseProxy
 
-	mu       sync.Mutex
-	requests int
-	orders   []recordedOrder
-	behavior authorityBehavior
-	held     int // requests for finalization that got no response
+	mu          sync.Mutex
+	requests    int
+	validations int
+	orders      []recordedOrder
+	behavior    authorityBehavior
+	held        int // requests for finalization that got no response
 }
 
 type authorityBehavior struct {
 	advisesRenewal bool // of every certificate, immediately
 	limitAfter     int  // if not 0, the number of orders after which it reports a rate limit of a day
 	holds          bool // it does not respond to the request that finalizes an order
+	reuses         bool // it reuses valid authorizations, as Let's Encrypt does
 }
 
 type recordedOrder struct {
@@ -54,7 +56,11 @@ type recordedOrder struct {
 func startRecordingAuthority(t *testing.T, number int, lifetime time.Duration, behavior authorityBehavior) *recordingAuthority {
 	t.Helper()
 	port := 14000 + number
-	a := &recordingAuthority{roots: startPebble(t, port, lifetime), behavior: behavior}
+	var variables []string
+	if behavior.reuses {
+		variables = []string{"PEBBLE_AUTHZREUSE=100"}
+	}
+	a := &recordingAuthority{roots: startPebble(t, port, lifetime, variables...), behavior: behavior}
 	// Pebble derives its URLs from the Host header, which the proxy keeps.
 	a.pebble = httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: fmt.Sprint("127.0.0.1:", port)})
 	a.pebble.ErrorLog = log.New(io.Discard, "", 0)
@@ -71,6 +77,9 @@ func (a *recordingAuthority) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	if a.requests++; isOrder {
 		a.orders = append(a.orders, decodeOrder(body))
+	}
+	if strings.HasPrefix(r.URL.Path, "/chalZ/") {
+		a.validations++
 	}
 	behavior, orders := a.behavior, len(a.orders)
 	holds := behavior.holds && strings.HasPrefix(r.URL.Path, "/finalize-order/")
@@ -132,6 +141,25 @@ func (a *recordingAuthority) expectOrders(t *testing.T, want ...string) (orders 
 		t.Fatalf("the authority got the orders %+v, want %q", orders, want)
 	}
 	return orders
+}
+
+// expectRetries is like expectOrders, but waits for the last order, which may repeat.
+func (a *recordingAuthority) expectRetries(t *testing.T, want ...string) {
+	t.Helper()
+	var got []string
+	testenv.Eventually(t, "the orders", func() bool {
+		got = nil
+		a.with(func() {
+			for _, o := range a.orders {
+				got = append(got, o.names)
+			}
+		})
+		return len(got) >= len(want)
+	})
+	last := len(want) - 1
+	if !slices.Equal(append(got[:last:last], slices.Compact(slices.Clone(got[last:]))...), want) {
+		t.Fatalf("the authority got the orders %q, want %q", got, want)
+	}
 }
 
 // served returns the certificate that a host serves for a name, if a client would accept it.

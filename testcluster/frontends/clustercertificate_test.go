@@ -3,6 +3,8 @@
 package frontends
 
 import (
+	"bytes"
+	"crypto"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/alerttest"
@@ -37,6 +40,7 @@ func TestClusterCertificate(t *testing.T) {
 		"a crash keeps the backoff":         testCrashInMidOrder,
 		"a dead name blocks no renewal":     testRenewalWithADeadName,
 		"advice and a rate limit":           testAdviceAndRateLimit,
+		"retries and a rotation":            testRetriesAndRotation,
 	} {
 		clusters.Go(func() { t.Run(name, func(t *testing.T) { test(t, network) }) })
 	}
@@ -116,7 +120,7 @@ func testRecoveryFromArchive(s *certifiedSite, network *certifiedNetwork, old *x
 	run(t, "cp", "-a", s.dir+"/archive", s.dir+"/rehearsal")
 	testenv.Must(t, original.Cont())
 	recovered := s.add(nil, append(s.https(s.name), "--archive", "file://"+s.dir+"/rehearsal", "--adopt-archive")...)
-	s.awaitProblem(recovered, "another server responds on port 80")
+	s.awaitProblem(recovered, "another server responds at "+addressOf(original)+":80")
 	run(t, "sqlite3", recovered.DB("app"), "SELECT * FROM t")
 	s.expectOrders(t, s.name)
 	if files := s.filesWith(filepath.Dir(recovered.DataDir), s.keyTraces(original)); len(files) > 0 {
@@ -183,13 +187,68 @@ func testRenewalWithADeadName(t *testing.T, network *certifiedNetwork) {
 	}
 	metrics := alerttest.New(t, filepath.Join("..", "..", "deploy", "alerts.yml"))
 	metrics.Add(host.Name, get(host, "/metrics"))
-	s.expectOrders(t, append(initial, both, s.name)...)
+	s.expectRetries(t, append(initial, both, s.name, both)...)
 
 	network.resolve(t, dead, addressOf(host))
 	s.awaitServed(dead, old, host)
-	s.expectOrders(t, append(initial, both, s.name, both)...)
+	s.expectRetries(t, append(initial, both, s.name, both)...)
 	s.await(host, "no finding", func(st api.Status) bool { return findHTTPS(append(st.Problems, st.Notices...), "") == nil })
 	metrics.CheckFires(t, 15*time.Minute, "LsnodeCertificateExpiring", "LsnodeProblem")
+}
+
+func testRetriesAndRotation(t *testing.T, network *certifiedNetwork) {
+	s := newCertifiedSite(t, 5, 64*24*time.Hour, authorityBehavior{reuses: true})
+	www := "www." + s.name
+	network.resolve(t, s.name, "127.5.0.1")
+	network.resolve(t, www, "127.5.0.1")
+	setPublicAddress(t, www, "") // only the authority cannot resolve it
+	host := s.add(nil, s.https(s.name, www)...)
+	s.awaitServed(s.name, nil, host)
+	testenv.Eventually(t, "a retry for the rejected name has failed", func() bool {
+		h := s.record(host)
+		return len(h.Certificates) > 0 && h.Orders.RestIsDue
+	})
+	s.with(func() {
+		failed := slices.DeleteFunc(slices.Clone(s.orders), func(o recordedOrder) bool { return !strings.Contains(o.names, www) })
+		if s.validations != len(failed)+1 {
+			t.Errorf("the orders %+v took %d validations, but the working name needs only one", s.orders, s.validations)
+		}
+	})
+
+	client := &acme.Client{Directory: s.url}
+	signIn := func(account state.Account) (acme.Account, error) {
+		key, err := x509.ParsePKCS8PrivateKey(account.Key)
+		testenv.Must(t, err)
+		return client.GetAccount(t.Context(), acme.Account{PrivateKey: key.(crypto.Signer)})
+	}
+	account, err := signIn(s.record(host).Account)
+	testenv.Must(t, err)
+	account.Status = acme.StatusDeactivated
+	_, err = client.UpdateAccount(t.Context(), account)
+	testenv.Must(t, err)
+	setPublicAddress(t, www, addressOf(host))
+	write(t, host.DataDir, "https-retry", "")
+	testenv.Eventually(t, "a new account", func() bool { return len(s.record(host).Account.Former) > 0 })
+	write(t, host.DataDir, "https-retry", "")
+	old := s.awaitServed(www, nil, host)
+
+	// As behind NAT, only the authority reaches the host.
+	for _, name := range []string{s.name, www} {
+		network.resolve(t, name, "127.5.0.9")
+		setPublicAddress(t, name, addressOf(host))
+	}
+	s.with(func() { s.orders = nil })
+	before := s.record(host).Account
+	_, err = host.Exec(t.Context(), "token", "rotate", "--data-dir", host.DataDir)
+	testenv.Must(t, err)
+	if renewed := s.awaitServed(www, old, host); bytes.Equal(renewed.RawSubjectPublicKeyInfo, old.RawSubjectPublicKeyInfo) {
+		t.Error("the rotation has kept the certificate's key")
+	}
+	if _, err := signIn(before); !strings.Contains(fmt.Sprint(err), "deactivated") {
+		t.Errorf("after the rotation, signing in with the former key returns %v", err)
+	}
+	s.await(host, "no finding", func(st api.Status) bool { return findHTTPS(append(st.Problems, st.Notices...), "") == nil })
+	s.expectOrders(t, s.name+" "+www)
 }
 
 func testAdviceAndRateLimit(t *testing.T, network *certifiedNetwork) {

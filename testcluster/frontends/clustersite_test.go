@@ -194,14 +194,21 @@ func (s *certifiedSite) awaitServed(name string, old *x509.Certificate, nodes ..
 	return cert
 }
 
-// keyTraces returns byte strings of which any copy of a node's keys contains at least one, in any common encoding.
-func (s *certifiedSite) keyTraces(n *testcluster.Node) (traces [][]byte) {
+// record returns a node's copy of the cluster's record.
+func (s *certifiedSite) record(n *testcluster.Node) state.HTTPS {
 	s.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, "https.json"))
 	testenv.Must(s.t, err)
 	var stored struct{ Record state.HTTPS }
 	testenv.Must(s.t, json.Unmarshal(text, &stored))
-	for _, encoded := range []state.PrivateKey{stored.Record.Account.Key, stored.Record.Certificates[0].Key} {
+	return stored.Record
+}
+
+// keyTraces returns byte strings of which any copy of a node's keys contains at least one, in any common encoding.
+func (s *certifiedSite) keyTraces(n *testcluster.Node) (traces [][]byte) {
+	s.t.Helper()
+	record := s.record(n)
+	for _, encoded := range []state.PrivateKey{record.Account.Key, record.Certificates[0].Key} {
 		key, err := x509.ParsePKCS8PrivateKey(encoded)
 		testenv.Must(s.t, err)
 		secret, err := key.(*ecdsa.PrivateKey).Bytes()

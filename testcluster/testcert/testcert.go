@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
 	"net"
@@ -27,6 +28,13 @@ func New(hosts ...string) *tls.Certificate {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	der := must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: must(x509.ParseCertificate(der))}
+}
+
+// Reissue returns a certificate with the same names and key, from an unknown issuer. Its chain lacks that issuer.
+func Reissue(c *tls.Certificate, issuer string) *tls.Certificate {
+	parent := &x509.Certificate{Subject: pkix.Name{CommonName: issuer}}
+	der := must(x509.CreateCertificate(rand.Reader, c.Leaf, parent, c.Leaf.PublicKey, New().PrivateKey))
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: c.PrivateKey, Leaf: must(x509.ParseCertificate(der))}
 }
 
 // Trusting returns a client's configuration that accepts only the given certificates.

@@ -1,9 +1,6 @@
 package certificate
 
 import (
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
 	"log/slog"
@@ -67,9 +64,7 @@ func TestEncryptedKeyIsNamedAsTheCause(t *testing.T) {
 func TestMissingIntermediateIsAWarning(t *testing.T) {
 	files, site := proxyFiles(t), testcert.New("site.test")
 	testenv.Must(t, testcert.Write(site, files.Cert, files.Key))
-	issuer := &x509.Certificate{Subject: pkix.Name{CommonName: "Intermediate"}}
-	issued, err := x509.CreateCertificate(rand.Reader, site.Leaf, issuer, site.Leaf.PublicKey, testcert.New().PrivateKey)
-	testenv.Must(t, err)
+	issued := testcert.Reissue(site, "Intermediate").Leaf.Raw
 	for name, c := range map[string]struct {
 		chain        [][]byte
 		proxy, warns bool

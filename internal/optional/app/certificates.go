@@ -16,6 +16,7 @@ import (
 func newSite(r *role.Roles) *certs.Site {
 	return certs.New(certs.Config{Cluster: r.Cluster, Flags: certs.FlagsOf(r.Config), DataDir: r.Config.DataDir, Logger: r.Shared.Logger,
 		CaughtUp:  func() bool { return r.Cluster.Raft.CaughtUp() }, // Raft starts only once the node is a member
+		TokenID:   func() string { return r.Cluster.Token().KeyID() },
 		IsPrimary: func() bool { return r.Current() == cluster.RolePrimary }})
 }
 

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
+	"github.com/lsnode/lsnode/internal/core/certificate"
 	"github.com/lsnode/lsnode/internal/optional/app/certs"
 	"github.com/lsnode/lsnode/internal/optional/proxy"
 	"github.com/lsnode/lsnode/internal/sys/systemd"
@@ -71,6 +73,44 @@ func (v view) planHTTPS(p *servicePlan) {
 	p.otherFiles = append(p.otherFiles, systemd.File{Path: path, Text: text, Mode: 0o600, Owner: p.account})
 	if !slices.Contains(p.changed, "https") && !slices.Contains(p.changed, "https-acme") {
 		p.changed = append(p.changed, "https")
+	}
+}
+
+// retryHTTPSOrder makes the cluster repeat a failed order, if the request passes the cluster's names again. That needs no restart.
+func (v view) retryHTTPSOrder(p servicePlan) error {
+	passed := httpsFlags(v.passed.values).Names
+	cluster := v.clusterHTTPS()
+	if len(passed) == 0 || !slices.Equal(passed, cluster.Names) || v.requestedHTTPS(cluster).Directory != "" {
+		return nil
+	}
+	retry, failed := certs.PendingRetry(v.dataDir())
+	if !failed {
+		return nil
+	}
+	if retry.Path != "" {
+		if err := (systemd.File{Path: retry.Path, Mode: 0o600, Owner: p.account}).Write(); err != nil {
+			return fmt.Errorf("repeat the failed order for a certificate: %w", err)
+		}
+	}
+	switch {
+	case v.request.NodeOnly: // deploy/hosts.sh takes any output but "unchanged" for a restart
+	case retry.Earliest.After(time.Now()):
+		v.cli.Messagef("the last order for a certificate has failed, and the cluster must wait until %s to repeat it\n",
+			retry.Earliest.UTC().Format(time.RFC3339))
+	default:
+		v.cli.Messagef("the last order for a certificate has failed, so the cluster retries now; \"lsnode health --cluster\" shows the result\n")
+	}
+	return nil
+}
+
+// reportHTTPSFiles warns if a new file of --https-cert lacks an intermediate certificate.
+func (v view) reportHTTPSFiles(p servicePlan) {
+	files := certificate.Files{Cert: v.settings.value("https-cert"), Key: v.settings.value("https-key"), Proxy: true}
+	if !slices.Contains(p.changed, "https-cert") || files.Cert == "" {
+		return
+	}
+	if err := certificate.Inspect(files); err != nil {
+		v.notef("warning: %v", err)
 	}
 }
 

@@ -8,7 +8,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"net"
+	"os"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/internal/core/health"
@@ -65,6 +67,49 @@ func TestSetupAppliesAFlagThatAnotherHostHasChanged(t *testing.T) {
 	expectText(t, h.read(systemctlLog), "restart")
 	// The outdated --https-acme was not passed, so it still counts as applied.
 	expectText(t, h.read(DataDir+"/https-flags.json"), testDirectory, "!a.test")
+}
+
+func TestSameNamesRetryAFailedOrderWithoutARestart(t *testing.T) {
+	now, check := time.Now(), httpsRequest("a.test")
+	check.Check = true
+	for name, c := range map[string]struct {
+		request          Request
+		reason           string
+		retryAfter, wait time.Duration
+		retries          bool
+		want             string
+	}{
+		"the same names":      {httpsRequest("a.test"), "failed", 0, time.Hour, true, "retries now"},
+		"a short Retry-After": {httpsRequest("a.test"), "failed", time.Hour, 2 * time.Hour, true, "must wait until"},
+		"a long Retry-After":  {httpsRequest("a.test"), "failed", time.Hour, time.Hour, false, "must wait until"},
+		"a running order":     {httpsRequest("a.test"), "", 0, time.Hour, false, "!order"},
+		"no flag":             {Request{}, "failed", 0, time.Hour, false, "!order"},
+		"--check":             {check, "failed", 0, time.Hour, false, "!order"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newMember(t, "name: n1\n")
+			h.configure(httpsRequest("a.test"))
+			h.setHTTPSRecord(state.HTTPS{Revision: 2, Names: []string{"a.test"}, Directory: testDirectory,
+				Orders: state.Orders{Attempts: 1, Error: c.reason, Earliest: now.Add(c.retryAfter), Next: now.Add(c.wait)}})
+			h.write(systemctlLog, "", 0o644)
+			expectText(t, h.configure(c.request), c.want)
+			expectText(t, h.read(systemctlLog), "!restart")
+			if _, err := os.Stat(h.open().dataDir() + "/https-retry"); (err == nil) != c.retries {
+				t.Errorf("the request for a retry: %v, want it to exist: %t", err, c.retries)
+			}
+		})
+	}
+}
+
+func TestSetupWarnsOfAMissingIntermediate(t *testing.T) {
+	h, site := newMember(t, "name: n1\n"), testcert.New("a.test")
+	cert, key := h.root+"/etc/lsnode/site.crt", h.root+"/etc/lsnode/site.key"
+	h.write("/etc/systemd/system/lsnode.service.d/own.conf", "[Service]\nPrivateTmp=no\n", 0o644)
+	r := Request{Check: true, Settings: append(set("https-cert", cert), set("https-key", key)...)}
+	testenv.Must(t, testcert.Write(site, cert, key))
+	expectText(t, h.configure(r), "!warning")
+	testenv.Must(t, testcert.Write(testcert.Reissue(site, "Intermediate"), cert, key))
+	expectText(t, h.configure(r), "warning", "no intermediate certificate")
 }
 
 func TestSetupWarnsThatARemovedFlagStaysInEffect(t *testing.T) {

@@ -30,6 +30,8 @@ type authority struct {
 	failures  int   // consecutive such errors
 	retryAt   time.Time
 	refreshAt time.Time
+
+	deactivateAt time.Time // when to retry [Site.deactivateRetired]
 }
 
 // authorityClock extrapolates the authority's time with this host's monotonic clock. The zero value is this host's wall clock.

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
@@ -66,7 +67,8 @@ func checkAll(ctx context.Context, names []string, thumbprint string) map[string
 }
 
 // check returns nil if a name leads to the cluster whose account has the given thumbprint. Like an authority, it uses no
-// HTTP proxy, and follows a redirect to HTTPS without verifying the certificate there.
+// HTTP proxy, and follows a redirect to HTTPS without verifying the certificate there. An error names the last address that
+// the check has reached or tried.
 func check(ctx context.Context, name, thumbprint string) error {
 	client := &http.Client{Timeout: checkTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
@@ -75,21 +77,29 @@ func check(ctx context.Context, name, thumbprint string) error {
 		},
 	}}
 	token := rand.Text() // no cache knows the response
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+name+challengePath+token, nil)
+	var reached net.Addr // of the last request's connection, or nil
+	trace := &httptrace.ClientTrace{
+		GetConn: func(string) { reached = nil },
+		GotConn: func(got httptrace.GotConnInfo) { reached = got.Conn.RemoteAddr() },
+	}
+	r, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, "http://"+name+challengePath+token, nil)
 	if err != nil {
 		return err
 	}
 	resp, err := client.Do(r)
 	if err != nil {
 		if request, ok := errors.AsType[*url.Error](err); ok {
-			return request.Err // without the URL, whose token changes with each check
+			err = request.Err // without the URL, whose token changes with each check
 		}
-		return err
+		if reached != nil {
+			return fmt.Errorf("the server at %s sends no usable response: %w", reached, err)
+		}
+		return err // the error of a dial has the address
 	}
 	defer resp.Body.Close()
 	want := keyAuthorization(token, thumbprint)
 	if got, _ := io.ReadAll(io.LimitReader(resp.Body, int64(len(want))+1)); string(got) != want {
-		return fmt.Errorf("another server responds on port 80, with status %d", resp.StatusCode)
+		return fmt.Errorf("another server responds at %s, with status %d", reached, resp.StatusCode)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ type Finding struct {
 }
 
 // findings returns a problem for each name without a certificate, or with less than a quarter of its lifetime left. It returns
-// a notice for each other name whose next certificate has met an obstacle.
+// a notice for each other name whose key is exposed, or whose next certificate has met an obstacle.
 func findings(h state.HTTPS, o observations, now time.Time) (all []Finding) {
 	if o.declareErr != nil {
 		all = append(all, Finding{Message: fmt.Sprintf("--https is not applied yet: %v", o.declareErr), Transient: true,
@@ -47,6 +47,8 @@ func findings(h state.HTTPS, o observations, now time.Time) (all []Finding) {
 			f.Message = fmt.Sprintf("the certificate of %s expired at %s: %s", name, end, cause)
 		case left < lifetime(cert)/4:
 			f.Message = fmt.Sprintf("the certificate of %s expires at %s, and is not renewed: %s", name, end, cause)
+		case cert.Exposed:
+			f.Message, f.Notice = fmt.Sprintf("the certificate of %s still has its key from before the token rotation: %s", name, cause), true
 		case blocked:
 			f.Message, f.Notice = fmt.Sprintf("%s has a certificate until %s, but may not get the next one: %s", name, end, cause), true
 		default:
@@ -60,6 +62,9 @@ func findings(h state.HTTPS, o observations, now time.Time) (all []Finding) {
 // obstacle describes why a name gets no new certificate. Blocked is false if no obstacle is known.
 func obstacle(h state.HTTPS, o observations, name string) (cause, remedy string, blocked bool) {
 	retry := "lsnode retries after " + h.Orders.Next.UTC().Format(time.RFC3339)
+	if canShortenWait(h) {
+		retry += ", or sooner if you pass the same --https to lsnode setup"
+	}
 	reason, rejected := rejection(h, name)
 	switch {
 	case o.checks[name] != nil:
@@ -72,7 +77,7 @@ func obstacle(h state.HTTPS, o observations, name string) (cause, remedy string,
 	case rejected:
 		return "the authority rejects the name: " + reason,
 			"check that all its A and AAAA records lead to the hosts, that port 80 is open to the internet, and that its CAA " +
-				"records allow the authority; lsnode retries within an hour", true
+				"records allow the authority; " + retry, true
 	case h.Orders.Error != "":
 		return "the last order failed: " + h.Orders.Error, "correct what the authority reports; " + retry, true
 	case h.Orders.Attempts > 0:

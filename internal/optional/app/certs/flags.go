@@ -39,19 +39,20 @@ func (f Flags) Without(other Flags) Flags {
 	return f
 }
 
-// withFlags returns the record with a host's changed flags applied. The backoff outlasts "off", and ends only if the operator
-// asks for other names or another authority.
+// withFlags returns the record with a host's changed flags applied. Other names or another authority end any wait. The same
+// names, or the first ones after "off", end only the backoff, but no wait that the authority has requested.
 func withFlags(h state.HTTPS, changed Flags) state.HTTPS {
 	if directory := cmp.Or(changed.Directory, h.Directory, DefaultDirectory); directory != h.Directory {
-		h.Directory, h.Account, h.Rejected, h.Orders = directory, state.Account{}, nil, state.Orders{}
+		h.Directory, h.Account, h.Rejected, h.Orders = directory, state.Account{Former: withoutKey(h).Former}, nil, state.Orders{}
 	}
 	switch {
 	case changed.IsOff():
 		h.Names, h.Account, h.Certificates, h.Rejected = nil, state.Account{}, nil, nil
-	case len(changed.Names) > 0 && !slices.Equal(changed.Names, h.Names):
-		if len(h.Names) > 0 {
+	case len(changed.Names) > 0:
+		if len(h.Names) > 0 && !slices.Equal(changed.Names, h.Names) {
 			h.Orders = state.Orders{}
 		}
+		h = withoutBackoff(h)
 		h.Names = changed.Names
 		h.Rejected = slices.DeleteFunc(slices.Clone(h.Rejected), func(r state.Rejection) bool { return !slices.Contains(h.Names, r.Name) })
 	}

@@ -26,7 +26,8 @@ func certificate(names string, at time.Time) state.Certificate {
 
 // record returns a record with the given names, and a certificate for the certified ones, if any.
 func record(names, certified string, edits ...func(*state.HTTPS)) state.HTTPS {
-	h := state.HTTPS{Revision: 1, Names: strings.Fields(names), Directory: testDirectory, Account: state.Account{Thumbprint: "ours"}}
+	h := state.HTTPS{Revision: 1, Names: strings.Fields(names), Directory: testDirectory, Account: state.Account{Thumbprint: "ours"},
+		TokenID: firstToken}
 	if certified != "" {
 		h.Certificates = []state.Certificate{certificate(certified, issued)}
 	}
@@ -48,12 +49,29 @@ func waitingUntil(age time.Duration) func(*state.HTTPS) {
 	return func(h *state.HTTPS) { h.Orders.Attempts, h.Orders.Next = 1, issued.Add(age) }
 }
 
-func recovered(h *state.HTTPS) { h.Account.Thumbprint = "new" }
+func recovered(h *state.HTTPS) { h.Account = state.Account{Thumbprint: "new"} }
+
+func rotated(h *state.HTTPS) {
+	*h = withToken(*h, h.TokenID+", rotated")
+	h.Account.Thumbprint = h.TokenID
+}
+
+// renewedFor adds a newer certificate for some names, 60 days after the first.
+func renewedFor(names string) func(*state.HTTPS) {
+	return func(h *state.HTTPS) { *h = withCertificate(*h, certificate(names, issued.Add(60*day))) }
+}
+
+// blaming returns a failure for which the authority blames the given names.
+func blaming(names ...string) *failure {
+	var h state.HTTPS
+	rejecting(names...)(&h)
+	return &failure{rejected: h.Rejected}
+}
 
 // checksOf returns the results for a record, given the names that lead to the cluster.
-func checksOf(h state.HTTPS, leading string) map[string]error {
+func checksOf(h state.HTTPS, leading string, now time.Time) map[string]error {
 	checks := map[string]error{}
-	for _, name := range toCheck(h) {
+	for _, name := range toCheck(h, now) {
 		if checks[name] = nil; !slices.Contains(strings.Fields(leading), name) {
 			checks[name] = errors.New("no such host")
 		}
@@ -63,7 +81,7 @@ func checksOf(h state.HTTPS, leading string) map[string]error {
 
 func TestNextOrder(t *testing.T) {
 	restIsDue := func(h *state.HTTPS) { h.Orders.RestIsDue = true }
-	otherAuthority := func(h *state.HTTPS) { h.Directory = "other"; recovered(h) }
+	otherAuthority := func(h *state.HTTPS) { *h = withFlags(*h, Flags{Directory: "other"}); h.Account.Thumbprint = "new" }
 	for name, c := range map[string]struct {
 		record       state.HTTPS
 		leading      string
@@ -89,18 +107,24 @@ func TestNextOrder(t *testing.T) {
 		"a wait from a wrong clock":      {record: record("a", "", waitingUntil(400*day)), leading: "a", want: "a"},
 		"the rest after a rejection": {record: record("a b", "a b", rejecting("b"), waitingUntil(61*day), restIsDue),
 			leading: "b", age: 60 * day, want: "a"},
-		"a rejected name fails the check":  {record: record("a b", "a", rejecting("b"))},
-		"a rejected name passes the check": {record: record("a b", "b", rejecting("a")), leading: "a", want: "a b"},
-		"a rejected name waits":            {record: record("a b", "a", rejecting("b"), waitingUntil(time.Second), restIsDue), leading: "b"},
-		"the oldest rejection is retried":  {record: record("a b c", "a", rejecting("c", "b")), leading: "b c", want: "a c"},
-		"the only name is rejected":        {record: record("a", "a", rejecting("a")), age: 60 * day},
-		"the only name passes again":       {record: record("a", "a", rejecting("a")), leading: "a", age: 60 * day, want: "a"},
-		"a recovery orders nothing":        {record: record("a", "a", recovered), leading: "a"},
-		"a recovered copy does not renew":  {record: record("a", "a", recovered), age: 60 * day},
-		"a recovered cluster renews":       {record: record("a", "a", recovered), leading: "a", age: 60 * day, advised: day, want: "a"},
-		"another authority":                {record: record("a", "a", otherAuthority), leading: "a", want: "a"},
+		"a rejected name fails the check":        {record: record("a b", "a", rejecting("b"))},
+		"a rejected name passes the check":       {record: record("a b", "b", rejecting("a")), leading: "a", want: "a b"},
+		"a rejected name waits":                  {record: record("a b", "a", rejecting("b"), waitingUntil(time.Second), restIsDue), leading: "b"},
+		"rejected names share a retry":           {record: record("a b c", "a", rejecting("c", "b")), leading: "b c", want: "a b c"},
+		"a retry skips the check":                {record: record("a", "a", rejecting("a")), age: 60 * day, want: "a"},
+		"so does a name of an older certificate": {record: record("a b", "a b", renewedFor("a"), rejecting("b")), age: 89 * day, want: "a b"},
+		"until that has expired":                 {record: record("a b", "a b", renewedFor("a"), rejecting("b")), age: 90 * day},
+		"a rotation skips the check":             {record: record("a b", "a b", rotated), advised: time.Second, want: "a b"},
+		"so do two rotations":                    {record: record("a", "a", rotated, rotated), want: "a"},
+		"a recovery after a rotation":            {record: record("a", "a", rotated, recovered), age: 60 * day},
+		"a rotated copy orders nothing":          {record: record("a", "a", recovered, rotated), age: 60 * day},
+		"a rotation after a recovery":            {record: record("a", "a", recovered, rotated), leading: "a", want: "a"},
+		"a recovery orders nothing":              {record: record("a", "a", recovered), leading: "a"},
+		"a recovered copy does not renew":        {record: record("a", "a", recovered), age: 60 * day},
+		"a recovered cluster renews":             {record: record("a", "a", recovered), leading: "a", age: 60 * day, advised: day, want: "a"},
+		"another authority":                      {record: record("a", "a", otherAuthority), want: "a"},
 	} {
-		s := situation{record: c.record, now: issued.Add(c.age), checks: checksOf(c.record, c.leading)}
+		s := situation{record: c.record, now: issued.Add(c.age), checks: checksOf(c.record, c.leading, issued.Add(c.age))}
 		if c.advised != 0 {
 			s.advised = issued.Add(c.advised)
 		}
@@ -119,33 +143,43 @@ func TestNextOrder(t *testing.T) {
 func TestOrdersOverTime(t *testing.T) {
 	reject := func(bad ...string) func([]string) *failure {
 		return func(names []string) *failure {
-			if i := slices.IndexFunc(names, func(name string) bool { return slices.Contains(bad, name) }); i >= 0 {
-				return &failure{rejected: names[i : i+1]}
+			if failed := slices.DeleteFunc(slices.Clone(bad), func(name string) bool { return !slices.Contains(names, name) }); len(failed) > 0 {
+				return blaming(failed...)
 			}
 			return nil
 		}
 	}
+	// inTurn rejects the given names in the first orders, and those of the last entry in all later ones.
+	inTurn := func(bad ...string) func([]string) *failure {
+		return func(names []string) *failure {
+			respond := reject(strings.Fields(bad[0])...)
+			if len(bad) > 1 {
+				bad = bad[1:]
+			}
+			return respond(names)
+		}
+	}
 	for name, c := range map[string]struct {
 		respond func(names []string) *failure // nil: the primary crashes in every order
-		leading string
-		want    string // the minute and the names of each order
+		want    string                        // the minute and the names of each order
 	}{
 		"success":    {respond: reject(), want: "0:abc"},
-		"crashes":    {want: "0:abc 1:abc 3:abc 7:abc 15:abc 31:abc 63:abc 123:abc"},
+		"crashes":    {want: "0:abc 1:abc 3:abc 7:abc 15:abc 31:abc 63:abc 127:abc"},
 		"rate limit": {respond: func([]string) *failure { return &failure{retryAfter: 100 * time.Minute} }, want: "0:abc 100:abc"},
 		"a rate limit for one name": {want: "0:abc 100:ac",
-			respond: func([]string) *failure { return &failure{rejected: []string{"b"}, retryAfter: 100 * time.Minute} }},
-		"a dead name":  {respond: reject("b"), leading: "a c", want: "0:abc 0.5:ac"},
-		"two dead":     {respond: reject("a", "b"), want: "0:abc 0.5:bc 2.5:c"},
-		"all are dead": {respond: reject("a", "b", "c"), want: "0:abc 0.5:bc 2.5:c"},
-		"a name that passes the check but is always rejected": {respond: reject("b"), leading: "b",
-			want: "0:abc 0.5:ac 1:abc 2:abc 4:abc 8:abc 16:abc 32:abc 64:abc 124:abc"},
+			respond: func([]string) *failure {
+				return &failure{rejected: blaming("b").rejected, retryAfter: 100 * time.Minute}
+			}},
+		"a dead name":                 {respond: reject("b"), want: "0:abc 0.5:ac 1:abc 2:abc 4:abc 8:abc 16:abc 32:abc 64:abc 128:abc"},
+		"a brief outage of all names": {respond: inTurn("a b c", ""), want: "0:abc 1:abc"},
+		"a dead name blocks no other": {respond: inTurn("a b", "a b", "a b", "a"),
+			want: "0:abc 0.5:c 1:abc 2:abc 4:bc 4.5:abc 5.5:abc 7.5:abc 11.5:abc 19.5:abc 35.5:abc 67.5:abc 131.5:abc"},
 	} {
 		h, start := record("a b c", "a b c"), issued.Add(60*day)
 		var orders []string
 		for elapsed := time.Duration(0); elapsed < 3*time.Hour; elapsed += 30 * time.Second {
 			now := start.Add(elapsed)
-			names := situation{record: h, now: now, checks: checksOf(h, c.leading)}.nextOrder().names
+			names := situation{record: h, now: now, checks: checksOf(h, "", now)}.nextOrder().names
 			if len(names) == 0 {
 				continue
 			}
@@ -154,13 +188,28 @@ func TestOrdersOverTime(t *testing.T) {
 				continue
 			}
 			if f := c.respond(names); f != nil {
-				h = withFailure(h, *f, now)
+				h = withFailure(h, names, *f, now)
 			} else {
 				h = withCertificate(h, certificate(strings.Join(names, " "), now))
 			}
 		}
 		if got := strings.Join(orders, " "); got != c.want {
 			t.Errorf("%s: orders %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestBackoffEndsAtADayOrAThirtiethOfTheLifetime(t *testing.T) {
+	for lifetime, want := range map[time.Duration]time.Duration{
+		90 * day: day, 64 * day: day, 45 * day: day, 6 * day: 288 * time.Minute, 0: time.Second,
+	} {
+		h := record("a", "a")
+		h.Certificates[0].NotAfter, h.Orders.Attempts = issued.Add(lifetime), 100
+		attempt := withAttempt(h, issued)
+		for _, got := range []state.HTTPS{attempt, withFailure(attempt, h.Names, failure{}, issued)} {
+			if wait := got.Orders.Next.Sub(issued); wait != want {
+				t.Errorf("with a lifetime of %v, the wait is %v, want %v", lifetime, wait, want)
+			}
 		}
 	}
 }
@@ -210,9 +259,11 @@ func TestFindings(t *testing.T) {
 		"rejected":        {record: record("a", "", rejecting("a")), leading: "a", want: []string{"CAA forbids it", "AAAA"}},
 		"failing renewal": {record: record("a", "a", failed), age: 67 * day, want: []string{"too many", "Notice:true"}},
 		"a quarter left":  {record: record("a", "a", failed), age: 68 * day, want: []string{"too many", "expires at", "Notice:false Transient:false"}},
+		"an exposed key":  {record: record("a", "a", rotated, failed), want: []string{"before the token rotation", "too many", "Notice:true"}},
 		"expired":         {record: record("a", "a", failed), age: 91 * day, want: []string{"expired at", "Notice:false"}},
 	} {
-		all := findings(c.record, observations{checks: checksOf(c.record, c.leading), authorityErr: c.authority}, issued.Add(c.age))
+		now := issued.Add(c.age)
+		all := findings(c.record, observations{checks: checksOf(c.record, c.leading, now), authorityErr: c.authority}, now)
 		got := fmt.Sprintf("%+v", all)
 		if len(all) != min(len(c.want), 1) || slices.ContainsFunc(c.want, func(part string) bool { return !strings.Contains(got, part) }) {
 			t.Errorf("%s: findings %s, want one with %q", name, got, c.want)

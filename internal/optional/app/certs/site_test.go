@@ -26,6 +26,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/testenv"
 )
 
+// firstToken is the key ID of the token with which a [localCluster] starts.
+const firstToken = "first"
+
 // localCluster applies commands to a state in memory.
 type localCluster struct {
 	changed  notify.Notifier
@@ -62,7 +65,7 @@ func (c *localCluster) Propose(_ context.Context, command state.Command) error {
 
 func (c *localCluster) site(dataDir string, flags Flags, primary bool) *Site {
 	s := New(Config{Cluster: c, CaughtUp: func() bool { return true }, IsPrimary: func() bool { return primary }, Flags: flags,
-		DataDir: dataDir, Logger: slog.New(slog.DiscardHandler)})
+		TokenID: func() string { return firstToken }, DataDir: dataDir, Logger: slog.New(slog.DiscardHandler)})
 	s.Load()
 	return s
 }
@@ -133,24 +136,10 @@ func TestFlagsWaitForAnUpgrade(t *testing.T) {
 	})
 }
 
-func TestBackoffOutlastsOff(t *testing.T) {
-	waiting := record("a", "a", waitingUntil(time.Hour))
-	off := withFlags(waiting, Flags{Names: []string{"off"}})
-	if len(off.Certificates) > 0 || off.Account.Thumbprint != "" {
+func TestOffDeletesTheKeys(t *testing.T) {
+	off := withFlags(record("a", "a", rotated), Flags{Names: []string{"off"}})
+	if len(off.Certificates) > 0 || off.Account.Thumbprint != "" || len(off.Account.Retired) > 0 {
 		t.Errorf("off keeps a key: %+v", off)
-	}
-	for name, c := range map[string]struct {
-		record   state.HTTPS
-		attempts int
-	}{
-		"off and on":        {withFlags(off, Flags{Names: []string{"a"}}), 1},
-		"the same flags":    {withFlags(waiting, flagsIn(waiting)), 1},
-		"other names":       {withFlags(waiting, Flags{Names: []string{"b"}}), 0},
-		"another authority": {withFlags(waiting, Flags{Directory: "other"}), 0},
-	} {
-		if got := c.record.Orders.Attempts; got != c.attempts {
-			t.Errorf("%s: %d attempts, want %d", name, got, c.attempts)
-		}
 	}
 }
 
@@ -281,6 +270,31 @@ func TestOrderIncludesANameThatAFollowerLearnsLate(t *testing.T) {
 	}
 }
 
+func TestFailedCheckNamesTheAddress(t *testing.T) {
+	for want, handler := range map[string]http.HandlerFunc{
+		"another server responds at %s, with status 404": http.NotFound,
+		"the server at %s sends no usable response":      func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+	} {
+		server := httptest.NewServer(handler)
+		address := server.Listener.Addr().String()
+		err := check(network.With(t.Context(), oneServer{address: address}), "a.test", "ours")
+		if want = fmt.Sprintf(want, address); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("the check reports %v, want %q", err, want)
+		}
+		server.Close()
+	}
+}
+
+func TestEachRejectedNameHasItsOwnReason(t *testing.T) {
+	failed := func(name, detail string) error {
+		return acme.Problem{Type: acme.ProblemTypeDNS, Detail: detail, Resource: acme.Authorization{Identifier: acme.Identifier{Value: name}}}
+	}
+	got := rejections(validationErrors{failed("a", "no record"), context.DeadlineExceeded, failed("c", "timeout")}, []string{"a", "b", "c"})
+	if want := "[{a no record (dns)} {c timeout (dns)}]"; fmt.Sprint(got) != want {
+		t.Errorf("the rejections are %v, want %s", got, want)
+	}
+}
+
 func TestBlamedNames(t *testing.T) {
 	b := acme.Identifier{Type: "dns", Value: "b.test"}
 	for name, c := range map[string]struct {
@@ -316,7 +330,7 @@ func TestRequestedWait(t *testing.T) {
 	}
 }
 
-// After a failed challenge, acmez deactivates the order's authorizations, and those requests succeed.
+// After a failure for one name, the client still requests the results for the others.
 func TestLaterResponseKeepsTheRequestedWait(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/challenge" {
@@ -327,7 +341,7 @@ func TestLaterResponseKeepsTheRequestedWait(t *testing.T) {
 	defer server.Close()
 	c := newClient(server.URL)
 	defer c.close()
-	for _, path := range []string{"/challenge", "/deactivate"} {
+	for _, path := range []string{"/challenge", "/authorization"} {
 		resp, err := c.HTTPClient.Get(server.URL + path)
 		testenv.Must(t, err)
 		resp.Body.Close()
