@@ -99,10 +99,10 @@ func TestPrimaryLost(t *testing.T) {
 		death := i % len(deaths)
 		switch death {
 		case 0:
+			probers[old].Kill() // first, or a busy machine lets it write on a dead host beside the next primary
 			old.Crash()
 			banks[old].Kill()
 			readers[old].Kill()
-			probers[old].Kill()
 		case 1:
 			old.Kill()
 		case 2:

@@ -278,9 +278,12 @@ func (s *scenario) awaitWrites(ctx context.Context) error {
 // killHost kills lsnode, its child processes and the applications on a node's host, as a power failure would.
 // Only the test's readers survive and keep reading the host's databases.
 func (s *scenario) killHost(n *testcluster.Node) {
-	n.Crash()
 	h := s.hosts[n]
-	for _, c := range slices.Concat(h.writers, h.unrecorded, slices.Collect(maps.Values(h.probers))) {
+	for _, prober := range h.probers { // first, or a busy machine lets them write on a dead host beside the next primary
+		prober.Kill()
+	}
+	n.Crash()
+	for _, c := range slices.Concat(h.writers, h.unrecorded) {
 		c.Kill()
 	}
 }
