@@ -21,6 +21,9 @@ const (
 	placeSize     = 16 + 8 + 8 + 8 + 4 + 8
 
 	flagUncounted = 1 << 63
+	flagDated     = 1 << 62
+	// placeholderBit is set in the device number of a location that matches no file. Such a number has no flagDated.
+	placeholderBit = 1 << 61
 )
 
 // Validate checks the header rules that the transaction log, the wire protocol and replicas rely on. The
@@ -83,8 +86,9 @@ func validPageSize(n uint32) bool {
 //	 4  WAL frame number
 //	 8  WAL frame checksum
 //
-// Real device numbers leave the highest bit unused. That bit stores h.Uncounted, which is set if the number of
-// commits in the transaction is uncertain.
+// Real device numbers leave the highest bits unused. Bit 63 stores h.Uncounted, and bit 62 stores h.Dated. If h.Dated is
+// set, the lowest bit of the boot ID is inverted too. A version without that flag therefore reads a location from before
+// a reboot, whose device number it does not compare.
 func AppendHeader(b []byte, h *Header) []byte {
 	be := binary.BigEndian
 	b = append(b, byte(len(h.Database)))
@@ -96,8 +100,12 @@ func AppendHeader(b []byte, h *Header) []byte {
 	b = AppendPosition(b, h.Pre)
 	b = AppendPosition(b, h.Post)
 	p := &h.WAL
-	b = append(b, p.BootID[:]...)
-	device := p.Device &^ flagUncounted
+	boot, device := p.BootID, p.Device&^flagUncounted
+	if isReal := *p != (WALPosition{}) && device < placeholderBit; h.Dated && isReal {
+		boot[len(boot)-1] ^= 1
+		device |= flagDated
+	}
+	b = append(b, boot[:]...)
 	if h.Uncounted {
 		device |= flagUncounted
 	}
@@ -144,6 +152,10 @@ func parseHeader(b []byte, h *Header) error {
 	copy(p.BootID[:], b)
 	device := be.Uint64(b[16:])
 	p.Device, h.Uncounted = device&^flagUncounted, device&flagUncounted != 0
+	if h.Dated = device&(flagDated|placeholderBit) == flagDated; h.Dated {
+		p.BootID[len(p.BootID)-1] ^= 1
+		p.Device &^= flagDated
+	}
 	p.Inode = be.Uint64(b[24:])
 	p.Salt = [2]uint32{be.Uint32(b[32:]), be.Uint32(b[36:])}
 	p.Frame = be.Uint32(b[40:])

@@ -50,6 +50,16 @@ type Header struct {
 	// Uncounted is set if lsnode does not know how many SQLite commits this transaction combines. That happens
 	// when it finds changes by comparing pages, for example after downtime.
 	Uncounted bool
+	// Dated is set if the primary read the transaction's commits promptly, so that Time is the time of each. Otherwise
+	// they can be much older, as after downtime. It requires a location in the primary's WAL, so deltas omit it.
+	Dated bool
+}
+
+// TimeKnown reports whether the transaction's first commit was made at about h.Time. Otherwise that time is only an
+// upper bound. A commit that lsnode makes itself has no location in the WAL, and always has a known time.
+func (h *Header) TimeKnown() bool {
+	own := h.WAL == WALPosition{} && !h.Uncounted
+	return h.Dated || own
 }
 
 // Page is the content of one database page after a transaction. In page 1, byte 18 (SQLite's write version) is

@@ -53,7 +53,7 @@ func (a *Archiver) merge(ctx context.Context, s store.Store, d *Database, inputs
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	c := layout.Contents{Epoch: last.Epoch, Pre: first.Pre, Post: last.Post, First: first.First, Time: last.Time}
+	c := layout.Contents{Epoch: last.Epoch, Pre: first.Pre, Post: last.Post, First: first.First, Dated: first.Dated, Time: last.Time}
 	o, err := a.putFile(ctx, s, d, a.termFolder(d, s), first.Level+1, streamed(f), c)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 func TestEverySegmentRecordsItsFirstCommit(t *testing.T) {
@@ -23,7 +24,13 @@ func TestEverySegmentRecordsItsFirstCommit(t *testing.T) {
 		p := testPolicy()
 		p.Segment, p.Compaction = 3*time.Second, []time.Duration{10 * time.Second, 30 * time.Second}
 		w.newTerm(p)
-		w.run(time.Minute, time.Second)
+		dated := map[walstream.TXID]bool{}
+		for w.wal.Frame = 1; w.wal.Frame <= 120; w.wal.Frame++ {
+			w.dated = w.wal.Frame > 20 && w.wal.Frame%7 != 0
+			w.commit()
+			dated[w.pos.TXID] = w.dated
+			time.Sleep(time.Second)
+		}
 		_, err := w.archiver.Snapshot(w.t.Context(), testDB)
 		testenv.Must(w.t, err)
 		w.stop()
@@ -39,8 +46,8 @@ func TestEverySegmentRecordsItsFirstCommit(t *testing.T) {
 			if levels[segment.Level] = true; segment.Level == layout.LevelSnapshot {
 				want = time.Time{}
 			}
-			if !c.First.Equal(want) {
-				w.t.Errorf("%s records the first commit at %s, want %s", o.Key, c.First, want)
+			if wantDated := dated[segment.Min] && !want.IsZero(); !c.First.Equal(want) || c.Dated != wantDated {
+				w.t.Errorf("%s records the first commit at %s (dated: %t), want %s (%t)", o.Key, c.First, c.Dated, want, wantDated)
 			}
 		}
 		if len(levels) != 4 {

@@ -162,7 +162,7 @@ func describe(ctx context.Context, s store.Store, last restore.Step,
 		c, err = layout.ParseContents(o.Meta)
 	}
 	h.Min, h.Max, h.Time = 1, goal.TXID, c.Time
-	c.Pre, c.Post, c.First = 0, goal.Checksum, time.Time{}
+	c.Pre, c.Post, c.First, c.Dated = 0, goal.Checksum, time.Time{}, false
 	return h, c, err
 }
 

@@ -39,6 +39,8 @@ type world struct {
 	rnd   *rand.Rand
 	dir   string
 	store *store.Memory
+	wal   walstream.WALPosition // of the next commits
+	dated bool                  // whether the next commits are dated
 	// sealKeys are the encryption keys for restores and for archivers that are started from now on. If nil,
 	// encryption is off.
 	sealKeys  *sealed.Keys
@@ -188,7 +190,8 @@ func (w *world) commit() {
 	w.pos = walstream.Position{Epoch: w.epoch, TXID: pre.TXID + 1, Checksum: w.sum()}
 	pages := maps.Clone(w.pages)
 	w.append(&walstream.Txn{
-		Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: w.pageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos},
+		Header: walstream.Header{Database: testDB, Kind: walstream.KindPages, PageSize: w.pageSize, PageCount: w.count, Time: now(), Pre: pre, Post: w.pos,
+			WAL: w.wal, Dated: w.dated},
 		Pages: func(yield func(walstream.Page, error) bool) {
 			for _, no := range slices.Sorted(maps.Keys(changed)) {
 				if !yield(walstream.Page{No: no, Data: pages[no]}, nil) {

@@ -199,6 +199,9 @@ func (w *World) Meta(epoch walstream.Epoch, s layout.Segment, b []byte) store.Me
 	if s.Min > 1 {
 		c.Pre = w.Checksum(epoch, s.Min-1)
 	}
+	if s.Min > 1 && s.Min == s.Max { // the first commit of a longer segment has an unknown time
+		c.First, c.Dated = c.Time, true
+	}
 	if w.options.Litestream {
 		return store.Meta{store.MetaTime: c.Time.Format(time.RFC3339Nano)}
 	}

@@ -146,8 +146,10 @@ type Contents struct {
 	Pre   walstream.Checksum // database checksum before the segment; zero for a snapshot
 	Post  walstream.Checksum // database checksum after the segment
 	Time  time.Time          // time of the segment's last commit
-	// First is the time of the segment's first commit. It is zero for a snapshot, and for a segment of an earlier version.
+	// First is when lsnode read the segment's first commit. It is zero for a snapshot, and for a segment of an earlier version.
 	First time.Time
+	// Dated is set if that commit was made at about First. Otherwise it can be much older, as after lsnode was stopped.
+	Dated bool
 	// Sum is the CRC-32C of the object's bytes. The checksum inside a segment covers only the uncompressed
 	// pages, whereas Sum also detects changes to their compressed form.
 	Sum uint32
@@ -161,6 +163,8 @@ const (
 	metaMeta  = "lsnode-meta-crc32c" // key of the checksum over the values above and the time
 	// metaFirst has a checksum of its own, because earlier versions verify metaMeta without it.
 	metaFirst = "lsnode-first"
+	// metaDated repeats the checksum in metaFirst if Contents.Dated is set. Earlier versions write metaFirst for any commit.
+	metaDated = "lsnode-dated"
 )
 
 // Meta encodes c as object metadata.
@@ -173,8 +177,17 @@ func (c Contents) Meta() store.Meta {
 	m[metaMeta] = sumMeta(m)
 	if !c.First.IsZero() {
 		m[metaFirst] = encodeFirst(c.First, m)
+		if c.Dated {
+			m[metaDated] = firstSum(m)
+		}
 	}
 	return m
+}
+
+// firstSum returns the checksum in the value of metaFirst.
+func firstSum(m store.Meta) string {
+	_, sum, _ := strings.Cut(m[metaFirst], "/")
+	return sum
 }
 
 // encodeFirst returns the value of metaFirst. Its checksum ties the time to the other metadata in m.
@@ -191,6 +204,15 @@ func parseFirst(m store.Meta) time.Time {
 		return time.Time{}
 	}
 	return first
+}
+
+// SameMeta reports whether two objects have the same metadata, apart from [Contents.Dated]. Nodes can differ in that flag,
+// because a read replica's log lacks it.
+func SameMeta(a, b store.Meta) bool {
+	a, b = maps.Clone(a), maps.Clone(b)
+	delete(a, metaDated)
+	delete(b, metaDated)
+	return maps.Equal(a, b)
 }
 
 // Recorded reports whether c has database checksums. They are missing in a Litestream backup, and for a segment
@@ -236,6 +258,7 @@ func ParseContents(m store.Meta) (c Contents, err error) {
 		return fail(err)
 	}
 	c.Sum, c.First = uint32(sum), parseFirst(m)
+	c.Dated = !c.First.IsZero() && m[metaDated] == firstSum(m)
 	if c.Time, err = time.Parse(time.RFC3339Nano, m[store.MetaTime]); err != nil {
 		return fail(err)
 	}

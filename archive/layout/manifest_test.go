@@ -126,3 +126,26 @@ func TestFirstCommitTimeIsAnOptionalKey(t *testing.T) {
 		t.Errorf("the other keys are %v, want %v", meta, old.Meta())
 	}
 }
+
+// Without its key, a segment has the metadata of an earlier version, whose time of the first commit is not trusted.
+func TestDatedIsAnOptionalKey(t *testing.T) {
+	at := time.Date(2026, 1, 2, 3, 4, 5, 678, time.UTC)
+	old := Contents{Epoch: 3, Pre: 1 << 63, Post: 1<<63 | 5, Time: at, First: at.Add(-time.Minute), Sum: 0xabcdef01}
+	c := old
+	c.Dated = true
+	meta := c.Meta()
+	if got, err := ParseContents(meta); err != nil || got != c {
+		t.Fatalf("ParseContents() = %+v, %v, want %+v", got, err, c)
+	}
+	if !SameMeta(meta, old.Meta()) || SameMeta(meta, Contents{Epoch: 3}.Meta()) {
+		t.Error("SameMeta does not ignore exactly that key")
+	}
+	meta[metaDated] = "00000000"
+	if got, err := ParseContents(meta); err != nil || got != old {
+		t.Errorf("with a damaged value, ParseContents() = %+v, %v, want %+v", got, err, old)
+	}
+	delete(meta, metaDated)
+	if got, err := ParseContents(meta); err != nil || got != old || !maps.Equal(meta, old.Meta()) {
+		t.Errorf("without the key, the metadata %v is read as %+v, %v, want %+v", meta, got, err, old)
+	}
+}

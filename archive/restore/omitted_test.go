@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/testcluster/testenv"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // The restore points are transactions 3 and 60, and the merged segment between them records the given first commit.
@@ -38,7 +39,7 @@ func TestOmittedCommitsLimitARestoreByTime(t *testing.T) {
 			b := w.Encode(1, merged)
 			contents, err := layout.ParseContents(w.Meta(1, merged, b))
 			testenv.Must(t, err)
-			contents.First = c.first
+			contents.First, contents.Dated = c.first, true
 			testenv.Must(t, st.Put(t.Context(), w.Key(1, merged.Level, merged.Min, merged.Max), store.Bytes(b), contents.Meta()))
 
 			p, err := restore.Find(t.Context(), st, "app", restore.Target{Time: c.requested})
@@ -83,6 +84,38 @@ func TestFallbackToAnOlderDestinationOmitsKnownCommits(t *testing.T) {
 		})
 		if errors.Is(err, restore.ErrBetween) != wantLoss {
 			t.Errorf("for %s, Use() = %v, want a refusal: %t", requested, err, wantLoss)
+		}
+	}
+}
+
+// The restore point is transaction 3. The next segment has the given end, and was first seen at the given second.
+func TestUndatedCommitMayBeOlderThanItsSegmentSays(t *testing.T) {
+	at := archivetest.Time
+	for _, c := range []struct {
+		name                 string
+		end, seen, requested walstream.TXID
+		known, possible      bool
+	}{
+		{"found by page checksum", 4, 60, 30, false, true},
+		{"found in the WAL", 60, 60, 30, false, true},
+		{"seen just before the requested time", 60, 29, 30, false, true},
+		{"seen long before the requested time", 60, 10, 30, true, true},
+		{"after a close restore point", 4, 60, 8, false, false},
+	} {
+		st := store.NewMemory(nil)
+		w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
+		next := layout.Segment{Level: layout.LevelRaw, Min: 4, Max: c.end}
+		b := w.Encode(1, next)
+		contents, err := layout.ParseContents(w.Meta(1, next, b))
+		testenv.Must(t, err)
+		contents.First, contents.Dated, contents.Time = at(c.seen), false, at(60)
+		testenv.Must(t, st.Put(t.Context(), w.Key(1, next.Level, next.Min, next.Max), store.Bytes(b), contents.Meta()))
+
+		p, err := restore.Find(t.Context(), st, "app", restore.Target{Time: at(c.requested)})
+		testenv.Must(t, err)
+		exact, known, possible := p.Plan.RequireExact(), p.RejectKnownLoss(), p.RejectPossibleLoss()
+		if exact == nil || (known != nil) != c.known || (possible != nil) != c.possible {
+			t.Errorf("%s: RequireExact() = %v, RejectKnownLoss() = %v, RejectPossibleLoss() = %v", c.name, exact, known, possible)
 		}
 	}
 }

@@ -310,13 +310,15 @@ func (s *Source) planFrom(ctx context.Context, chain Chain, t Target) (_ *Plan, 
 	if err != nil {
 		return nil, fmt.Errorf("plan restore: %w", err)
 	}
+	if t.TXID != 0 || t.Time.IsZero() {
+		return plan, nil
+	}
+	first := s.firstCommitAfter(ctx, chain, plan.TXID)
 	if doubt != "" {
 		plan.Inexact = &Inexact{Requested: t.Time, TXID: plan.TXID, Next: chain.nearestRestorable(plan.TXID+1, 1), Doubt: doubt}
-	} else if t.TXID == 0 && !t.Time.IsZero() {
-		plan.Inexact = s.inexact(ctx, plan, t.Time)
+	} else {
+		plan.Inexact = s.inexact(ctx, plan, t.Time, first)
 	}
-	if plan.Inexact != nil {
-		plan.NoteFirstOmitted(s.firstCommitAfter(ctx, chain, plan.TXID))
-	}
+	plan.NoteFirstOmitted(first)
 	return plan, nil
 }

@@ -160,6 +160,9 @@ func (b *Builder) upload(level layout.Level, first walstream.TXID, written map[u
 	b.after[b.TXID] = b.sums.Checksum()
 	contents := layout.Contents{Epoch: b.epoch, Pre: b.after[first-1], Post: b.after[b.TXID], Time: Time(b.TXID),
 		Sum: crc32.Checksum(object.Bytes(), crc32.MakeTable(crc32.Castagnoli))}
+	if level != layout.LevelSnapshot && first == b.TXID {
+		contents.First, contents.Dated = contents.Time, true
+	}
 	key := b.Folder.Key(layout.Segment{Level: level, Min: first, Max: b.TXID})
 	b.uploads.Go(func() error { return b.store.Put(b.ctx, key, store.Bytes(object.Bytes()), contents.Meta()) })
 	return nil

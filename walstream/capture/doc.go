@@ -36,6 +36,8 @@
 //   - If the Sink fails, the position, WAL location and checksum table do not change.
 //   - On start, capture either proves that the WAL continues where the log ends, or finds the difference by
 //     page checksums. If neither is possible, it returns an error.
+//   - SQLite records no commit times. A transaction is marked as dated only if it was read promptly; see the
+//     promptness type.
 //   - Capture's read lock does not stall the application's checkpoints. Capture switches to read lock 0 as soon
 //     as every frame has been copied.
 //   - Capture takes the write lock only while no transaction is open. The exceptions are Drain, and a Flush that

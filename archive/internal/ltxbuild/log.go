@@ -63,7 +63,7 @@ func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from
 			return last, contents, err
 		}
 		if last.IsZero() {
-			contents.Pre, contents.First = from.Checksum, t.Time
+			contents.Pre, contents.First, contents.Dated = from.Checksum, t.Time, t.TimeKnown()
 		}
 		last = t.Post
 		contents.Epoch, contents.Post, contents.Time = last.Epoch, last.Checksum, t.Time

@@ -39,6 +39,13 @@ func TestArchiveBehind(t *testing.T) {
 			t.Errorf("%+v: %q", tt, why)
 		}
 	}
+
+	// A commit from the WAL that is not dated can be older than its record, as in the log of an earlier version.
+	h.Pre, h.Post.TXID, h.Time, h.WAL.Frame = h.Post, 8, at(60), 1
+	testenv.Must(t, log.Append(&walstream.Txn{Header: h, Pages: walstream.NoPages}, nil))
+	if archiveBehind(log, "app", 7, at(30)) == "" {
+		t.Error("a commit with an unknown time counts as later than the requested time")
+	}
 }
 
 func TestRollbackRefusals(t *testing.T) {

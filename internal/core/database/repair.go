@@ -445,6 +445,7 @@ func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int
 func (d *Database) rebaseLog(ctx context.Context, txn *walstream.Txn) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.WAL = walstream.KindBase, walstream.Position{}, walstream.WALPosition{}
+	base.Dated = false
 	if err := d.TXLog.Base(&base); err != nil {
 		return fmt.Errorf("start log of %s at %s: %w", d.Name, base.Post, err)
 	}

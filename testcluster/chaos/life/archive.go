@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/lsnode/lsnode/testcluster/app"
@@ -37,7 +38,12 @@ func (l *life) rollback(ctx context.Context) error {
 // of the commits that the database should have.
 func (l *life) rollBackTo(ctx context.Context, b *ledger, m moment) error {
 	from := app.Clock()
-	if _, err := l.runOnPrimary(ctx, "rollback", b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)); err != nil {
+	args := []string{b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)}
+	_, err := l.runOnPrimary(ctx, "rollback", args...)
+	if err != nil && strings.Contains(err.Error(), "has an unknown time") { // the next commit was made during a fault
+		_, err = l.runOnPrimary(ctx, "rollback", append(args, "--or-before")...)
+	}
+	if err != nil {
 		return err
 	}
 	return l.recordRollback(b, m, from, maxRestoreLag)

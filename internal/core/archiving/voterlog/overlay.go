@@ -65,14 +65,17 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Poin
 	}
 	c := ltxfile.NewCollector(dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
-	from, next := at, at // start positions of the current segment and of the next transaction
-	var first time.Time  // of the current segment's first commit
+	from, next := at, at       // start positions of the current segment and of the next transaction
+	var first walstream.Header // of the current segment's first transaction
 	for r, err := range source.records(ctx) {
 		if err != nil {
 			return err
 		}
 		if r.Post.TXID <= at.TXID || r.Kind != walstream.KindPages {
 			continue
+		}
+		if next == from {
+			first = r.Header
 		}
 		// r.Pre is the position before the transaction. It is zero for a snapshot, which writes every page and
 		// so can be applied at any position. Fill it in, so that the check below finds no gap.
@@ -90,13 +93,10 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, end *restore.Poin
 		if !r.Last {
 			continue
 		}
-		if next == from {
-			first = r.Time
-		}
 		if next = r.Post; !ends[next.TXID] {
 			continue
 		}
-		if err := s.addSegment(ctx, c, manifest, from, next, first, r.Time); err != nil {
+		if err := s.addSegment(ctx, c, manifest, from, next, &first, r.Time); err != nil {
 			return err
 		}
 		if err := c.Close(); err != nil {
@@ -123,15 +123,16 @@ func (s *Overlay) pageSize(ctx context.Context, key string) (uint32, error) {
 
 // addSegment builds a segment from the pages collected in c.
 func (s *Overlay) addSegment(ctx context.Context, c *ltxfile.Collector, manifest layout.Epoch, from, to walstream.Position,
-	first, at time.Time) error {
+	first *walstream.Header, at time.Time) error {
 	f, err := c.Build(ctx, ltxfile.Header{Min: from.TXID + 1, Max: to.TXID, Time: at}, nil)
 	if err != nil {
 		return err
 	}
-	contents := layout.Contents{Epoch: to.Epoch, Pre: from.Checksum, Post: to.Checksum, First: first, Time: at, Sum: f.Sum}
-	level := layout.LevelRaw
-	if from.IsZero() {
-		level, contents.First = layout.LevelSnapshot, time.Time{}
+	contents := layout.Contents{Epoch: to.Epoch, Pre: from.Checksum, Post: to.Checksum, Time: at, Sum: f.Sum}
+	level := layout.LevelSnapshot
+	if !from.IsZero() {
+		isSnapshot := first.Pre.IsZero() // it stands for any number of earlier commits
+		level, contents.First, contents.Dated = layout.LevelRaw, first.Time, first.TimeKnown() && !isSnapshot
 	}
 	key := layout.EpochFolder(manifest.Database, manifest.Epoch,
 		s.Directory()).Key(layout.Segment{Level: level, Min: from.TXID + 1, Max: to.TXID})
