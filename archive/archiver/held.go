@@ -133,9 +133,7 @@ func (a *Archiver) watchSource(ctx context.Context, f *ltxstream.File, observe f
 			waits = 0
 		}
 		free, known := space.Free(a.cfg.Dir)
-		if known {
-			free += f.PrefixSize() // the staged file replaces the prefix
-		} else {
+		if !known {
 			free = math.MaxInt64
 		}
 		switch chooseRelief(strained, waits > 2, f.Size(), free) {

@@ -3,7 +3,6 @@ package archiver
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -204,25 +203,6 @@ func TestFirstSnapshotEndsItsReadTransactionOnDemand(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The start of the snapshot occupies a quarter of the disk, which staging releases.
-func TestSnapshotOfAlmostHalfTheFreeSpaceCanBeStaged(t *testing.T) {
-	t.Parallel()
-	const disk = 8 << 20
-	dir := t.TempDir()
-	testenv.Tmpfs(t, filepath.Join(dir, "spool"), disk)
-	inWorld(t, func(w *world) {
-		w.dir, w.wrap = dir, func(s store.Store) store.Store { return slowSnapshots{s} }
-		w.write(5, 7000) // a snapshot of 3.5 MB
-		w.newTerm(testPolicy())
-		if time.Sleep(10 * time.Second); w.reading.Load() != 1 {
-			t.Fatal("the snapshot is not streamed")
-		}
-		w.checkpointWaits.Store(true)
-		time.Sleep(time.Minute)
-		w.wantIntact(1)
-	})
 }
 
 func TestChooseRelief(t *testing.T) {

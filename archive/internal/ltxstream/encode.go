@@ -33,17 +33,12 @@ type Encoder struct {
 	header  ltxfile.Header
 	pages   walstream.Checksum
 	sum     uint64   // the file checksum so far
-	repeat  bool     // sum, index and sizes are final, from an earlier pass, and pages is not needed
+	repeat  bool     // sum is final, from an earlier pass, and pages is not needed
 	pending []*batch // oldest first
 	filling *batch
-	added   uint32  // the last page added
-	written uint32  // the last page written
-	index   []byte  // for each page, as varints: the distance from the previous page, and the frame's length
-	sizes   []int32 // the length of each batch's frames
-	// prefix, if not nil, has the first bytes of the file from an earlier pass. Its batches are not compressed again.
-	prefix       *ltxfile.Spool
-	reused       int   // the number of batches taken from prefix
-	reusedLength int64 // the length of their frames
+	added   uint32 // the last page added
+	written uint32 // the last page written
+	index   []byte // for each page, as varints: the distance from the previous page, and the frame's length
 }
 
 // batch is a run of pages and, once it is compressed, their frames.
@@ -81,30 +76,13 @@ func (e *Encoder) Page(no uint32, data []byte) error {
 	if len(b.data) < batchBytes {
 		return nil
 	}
-	if !e.reuse(b) {
-		b.compressed.Go(func() { b.compress(!e.repeat) })
-	}
+	b.compressed.Go(func() { b.compress(!e.repeat) })
 	if e.pending = append(e.pending, b); len(e.pending) <= maxBatches {
 		e.filling = new(batch)
 		return nil
 	}
 	e.filling, e.pending = e.pending[0], e.pending[1:]
 	return e.flush(e.filling)
-}
-
-// reuse reads the frames of the next batch from the prefix, and reports whether the prefix has them.
-func (e *Encoder) reuse(b *batch) bool {
-	if e.prefix == nil || e.reused == len(e.sizes) {
-		return false
-	}
-	size := int(e.sizes[e.reused])
-	b.frames = slices.Grow(b.frames[:0], size)[:size]
-	if _, err := e.prefix.ReadAt(b.frames, ltx.HeaderSize+e.reusedLength); err != nil {
-		e.prefix = nil // usually its end; after any other error, compressing gives the same bytes too
-		return false
-	}
-	e.reused, e.reusedLength = e.reused+1, e.reusedLength+int64(size)
-	return true
 }
 
 func (b *batch) compress(sumPages bool) {
@@ -134,16 +112,6 @@ func (e *Encoder) flush(b *batch) error {
 	if err := errors.Join(b.err, context.Cause(e.ctx)); err != nil {
 		return err
 	}
-	if !e.repeat {
-		e.record(b)
-	}
-	b.numbers, b.data = b.numbers[:0], b.data[:0]
-	_, err := e.w.Write(b.frames)
-	return err
-}
-
-// record adds a compressed batch to the checksums and the index.
-func (e *Encoder) record(b *batch) {
 	size, frames := int(e.header.PageSize), b.frames
 	for i, no := range b.numbers {
 		length := frameHeadSize + binary.BigEndian.Uint32(frames[ltx.PageHeaderSize:])
@@ -152,7 +120,9 @@ func (e *Encoder) record(b *batch) {
 		e.index = binary.AppendUvarint(binary.AppendUvarint(e.index, uint64(no-e.written)), uint64(length))
 		e.written, frames = no, frames[length:]
 	}
-	e.pages, e.sizes = e.pages.XOR(b.pages), append(e.sizes, int32(len(b.frames)))
+	e.pages, b.numbers, b.data = e.pages.XOR(b.pages), b.numbers[:0], b.data[:0]
+	_, err := e.w.Write(b.frames)
+	return err
 }
 
 func (e *Encoder) hash(b []byte) {

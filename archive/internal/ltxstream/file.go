@@ -6,13 +6,11 @@
 //	Build:  Source ─▶ Encoder ─▶ size and checksums
 //	ReadAt: Source ─▶ Encoder ─▶ the same bytes, verified block by block ─▶ any store
 //
-// The second pass takes the start of the file from disk, as much as a small file may occupy, and compresses only the rest.
 // A File can be read at any offset, but each step backward starts the encoding over.
 package ltxstream
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"hash/crc32"
@@ -51,40 +49,33 @@ type File struct {
 	source Source
 	size   int64
 	ltxSum uint64   // the checksum in the trailer
-	index  []byte   // see Encoder.index
-	sizes  []int32  // see Encoder.sizes
 	sums   []uint32 // CRC-32C of the file up to the end of each block
 
 	mu     vtime.Mutex
 	staged *ltxfile.Spool // the whole file, or nil; guarded by mu
-	prefix *ltxfile.Spool // the start of a file that is not staged, or nil; guarded by mu
 	pass   *pass          // the encoding that ReadAt follows, or nil; guarded by mu
 	err    error          // the last error of such an encoding; guarded by mu
 }
 
-// Build encodes a file once. It keeps up to limit bytes of the file in dir, and at most a quarter of the free space. The
-// file is readable until ctx is canceled.
+// Build encodes a file once. It keeps the file in dir if it has at most limit bytes and takes at most a quarter of the
+// free space. The file is readable until ctx is canceled.
 func Build(ctx context.Context, dir string, limit int64, source Source) (*File, error) {
 	if free, known := space.Free(dir); known {
 		limit = min(limit, max(free/4, blockSize)) // a Spool holds one block in memory
 	}
 	f := &File{dir: dir, source: source, staged: ltxfile.NewSpool(dir)}
 	f.ctx, f.cancel = context.WithCancel(ctx)
-	p := f.start(nil)
+	p := f.start()
 	defer p.stop()
 	for {
 		if err := p.next(); err == io.EOF {
 			f.Header, f.Pages, f.ltxSum, f.Sum = p.encoder.header, p.encoder.pages, p.encoder.sum, p.sum
-			f.index, f.sizes = p.encoder.index, p.encoder.sizes
 			return f, nil
 		} else if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 		f.size, f.sums = f.size+int64(len(p.block)), append(f.sums, p.sum)
-		if f.staged != nil && f.size > limit {
-			f.staged, f.prefix = nil, f.staged
-		}
-		if f.staged != nil && !write(f.staged, p.block) {
+		if f.staged != nil && (f.size > limit || !write(f.staged, p.block)) {
 			_ = f.staged.Close() // the file is encoded again instead
 			f.staged = nil
 		}
@@ -106,16 +97,6 @@ func (f *File) Staged() bool {
 	return f.staged != nil
 }
 
-// PrefixSize returns the number of bytes that a file which is not staged keeps on disk. [File.Stage] releases them.
-func (f *File) PrefixSize() int64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.prefix == nil {
-		return 0
-	}
-	return f.prefix.Size()
-}
-
 // Err returns the last error with which the source has failed a call of ReadAt.
 func (f *File) Err() error {
 	f.mu.Lock()
@@ -125,7 +106,7 @@ func (f *File) Err() error {
 
 // Stage writes the whole file to disk, so that it no longer needs its source. A running upload continues from there.
 func (f *File) Stage() error {
-	spool, p := ltxfile.NewSpool(f.dir), f.start(nil)
+	spool, p := ltxfile.NewSpool(f.dir), f.start()
 	defer p.stop()
 	for p.blocks < len(f.sums) {
 		err := f.advance(p)
@@ -149,11 +130,11 @@ func (f *File) Close() error {
 func (f *File) replace(staged *ltxfile.Spool) (err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pass.stop()
-	if old := cmp.Or(f.staged, f.prefix); old != nil {
-		err = old.Close()
+	if f.staged != nil {
+		err = f.staged.Close()
 	}
-	f.staged, f.prefix, f.pass = staged, nil, nil
+	f.pass.stop()
+	f.staged, f.pass = staged, nil
 	return err
 }
 
@@ -175,7 +156,7 @@ func (f *File) ReadAt(b []byte, off int64) (n int, err error) {
 		block := int(at / blockSize)
 		if f.pass == nil || f.pass.blocks > block+1 {
 			f.pass.stop()
-			f.pass = f.start(f.prefix)
+			f.pass = f.start()
 		}
 		for f.pass.blocks <= block {
 			if err := f.advance(f.pass); err != nil {
@@ -210,12 +191,11 @@ type pass struct {
 	sum     uint32 // CRC-32C of those blocks
 }
 
-// start starts a pass. prefix may be nil, and must otherwise stay open until the pass has stopped.
-func (f *File) start(prefix *ltxfile.Spool) *pass {
+func (f *File) start() *pass {
 	ctx, cancel := context.WithCancel(f.ctx)
 	r, w := io.Pipe()
-	encoder := &Encoder{ctx: ctx, w: w, repeat: f.size > 0, sum: f.ltxSum, index: f.index, sizes: f.sizes, prefix: prefix}
-	p := &pass{encoder: encoder, cancel: cancel, r: r, done: make(chan struct{})}
+	p := &pass{encoder: &Encoder{ctx: ctx, w: w, sum: f.ltxSum, repeat: f.size > 0},
+		cancel: cancel, r: r, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
 		err := f.source(ctx, p.encoder)

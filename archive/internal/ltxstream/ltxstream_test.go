@@ -152,34 +152,6 @@ func TestStreamedFileRepeatsItsBytesOrFails(t *testing.T) {
 	}
 }
 
-// The second pass takes the start of the file from disk, so a change there has no effect. A later change is detected.
-func TestStreamedFileCompressesOnlyWhatExceedsTheLimit(t *testing.T) {
-	h := ltxfile.Header{PageSize: pageSize, Commit: 6000, Min: 1, Max: 1, Time: time.Now()}
-	var changed uint32
-	source := func(_ context.Context, e *Encoder) error {
-		err, random := e.Begin(h), rand.NewChaCha8([32]byte{})
-		for no, page := uint32(1), make([]byte, pageSize); no <= h.Commit && err == nil; no++ {
-			if must(random.Read(page[:pageSize/2])); no == changed {
-				page[0]++
-			}
-			err = e.Page(no, page)
-		}
-		return err
-	}
-	whole, f := must(Build(t.Context(), t.TempDir(), MaxStaged, source)), must(Build(t.Context(), t.TempDir(), 2<<20, source))
-	defer whole.Close()
-	defer f.Close()
-	for _, changed = range []uint32{0, 1, 3000} {
-		if f.Staged() || !bytes.Equal(contentOf(f), contentOf(whole)) {
-			t.Errorf("the file differs after a change of page %d", changed)
-		}
-	}
-	changed = 5000
-	if _, err := io.ReadAll(io.NewSectionReader(f, 0, f.Size())); !errors.Is(err, ErrChanged) {
-		t.Errorf("after a change beyond the limit: %v", err)
-	}
-}
-
 func TestArchivedDownloadsLittleForFewPages(t *testing.T) {
 	rnd, folder := newRand(t), &restore.Folder{Folder: layout.EpochFolder("app", 1, false)}
 	var downloaded, requests int64
