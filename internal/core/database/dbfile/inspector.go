@@ -80,7 +80,7 @@ func (in *inspector) compareWithLog(ctx context.Context, s *observation) error {
 		// because damage there becomes visible when the WAL restarts.
 		header, err := in.file.Header(ctx)
 		if copied := in.file.Index().Backfill(); err == nil && known && copied > 0 && copied < header.MaxFrame {
-			s.differing, err = in.mismatchedPages(ctx, math.MaxUint32)
+			s.differing, err = in.mismatchedPages(ctx, capture.Below, math.MaxUint32)
 		}
 		if s.Content = reconcile.AtLogEnd; len(s.differing) > 0 {
 			s.Content = reconcile.FewPagesDiffer
@@ -109,15 +109,18 @@ func (in *inspector) compareWithLog(ctx context.Context, s *observation) error {
 	return nil
 }
 
+// pageCheck is [capture.Below], which also lets SQLite reject the file, or the cheaper [capture.BelowFenced].
+type pageCheck func(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table, sampleSize uint32) ([]uint32, error)
+
 // mismatchedPages compares a sample of the main file's pages with their stored checksums, and returns pages
 // that differ, up to a fixed limit. The pages argument is the approximate sample size. The stored checksums
 // must describe the database's current content.
-func (in *inspector) mismatchedPages(ctx context.Context, pages uint32) ([]uint32, error) {
+func (in *inspector) mismatchedPages(ctx context.Context, check pageCheck, pages uint32) ([]uint32, error) {
 	header, err := in.file.Header(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return capture.Below(ctx, in.file, header.MaxFrame, in.table, pages)
+	return check(ctx, in.file, header.MaxFrame, in.table, pages)
 }
 
 // checkpointIntact reports whether the main file still has the pages that a complete checkpoint copied from the frames after

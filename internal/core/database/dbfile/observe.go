@@ -216,7 +216,7 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 		var wrong []uint32
 		known := s.MatchesRecord && d.inspect.tableAt(s.last) != nil
 		if err == nil && !touched && known && doubt == apply.DoubtSome {
-			wrong, err = d.inspect.mismatchedPages(ctx, samplePages)
+			wrong, err = d.inspect.mismatchedPages(ctx, capture.Below, samplePages)
 		}
 		switch {
 		case err != nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/internal/sys/fileaccess"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -254,7 +255,7 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if touched, err := d.File.Touched(); err != nil || !touched || d.inspect.tableAt(d.TXLog.Last(d.Name)) == nil {
 		return false, err
 	}
-	wrong, err := d.inspect.mismatchedPages(ctx, tamperCheckPages)
+	wrong, err := d.inspect.mismatchedPages(ctx, capture.Below, tamperCheckPages)
 	if err == nil && len(wrong) == 0 {
 		return d.Table.PageCount() > tamperCheckPages, nil
 	}

@@ -17,11 +17,7 @@ func (d *Database) CheckSeeded(ctx context.Context) error {
 	if !d.IsOpen() || d.replica.Doubt() != apply.DoubtSome || d.replica.Applied() != last || d.inspect.tableAt(last) == nil {
 		return nil
 	}
-	end, err := d.WALEnd(ctx)
-	var wrong []uint32
-	if err == nil {
-		wrong, err = capture.BelowFenced(ctx, d.File, end.Frame, d.Table, samplePages)
-	}
+	wrong, err := d.inspect.mismatchedPages(ctx, capture.BelowFenced, samplePages)
 	if err != nil {
 		return fmt.Errorf("check the new replica %s: %w", d.Path, err)
 	}
