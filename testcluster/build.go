@@ -27,7 +27,7 @@ func BuildVersion(ctx context.Context, module, version string) (string, error) {
 }
 
 // LatestRelease is the commit from which a rolling upgrade works.
-const LatestRelease = "e7aee1f8"
+const LatestRelease = "8869f7c3"
 
 // ErrNoCommit means that the Git history lacks a commit, as in a shallow clone.
 var ErrNoCommit = errors.New("this clone does not have the commit")

@@ -48,7 +48,7 @@ func (s *releasedCluster) mountAtSrv() {
 // without a reset.
 func TestSavedClusterContinues(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"aea6dfb5", testcluster.LatestRelease} {
+	for _, release := range []string{"aea6dfb5", "e7aee1f8", testcluster.LatestRelease} {
 		t.Run(release, func(t *testing.T) {
 			if release != testcluster.LatestRelease {
 				testenv.Extended(t, "it covers an earlier release")

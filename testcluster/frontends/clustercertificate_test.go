@@ -284,8 +284,8 @@ func testAdviceAndRateLimit(t *testing.T, network *certifiedNetwork) {
 	metrics.CheckSilent(t)
 }
 
-// TestClusterCertificateAfterUpgrade upgrades a cluster from the latest release, one node at a time. Until --https takes effect,
-// a node can go back. LSNODE_RELEASED_BIN names a binary of that release, which saves compiling it.
+// TestClusterCertificateAfterUpgrade upgrades a cluster from the latest release, one node at a time. The certificate
+// stays, and a node can go back. LSNODE_RELEASED_BIN names a binary of that release, which saves compiling it.
 func TestClusterCertificateAfterUpgrade(t *testing.T) {
 	if os.Getenv("LSNODE_RELEASED_BIN") == "" {
 		if !testenv.Long() {
@@ -306,27 +306,24 @@ func TestClusterCertificateAfterUpgrade(t *testing.T) {
 	s := newCertifiedSite(t, 1, 24*time.Hour, authorityBehavior{})
 	var peer *testcluster.Node
 	for range 3 {
-		n := s.configure(peer)
+		n := s.configure(peer, s.https(s.name)...)
 		n.Binary = released
 		peer = s.start(n)
 	}
-	replace := func(n *testcluster.Node, binary string, flags ...string) {
+	network.resolve(t, s.name, addressOf(s.nodes[1]))
+	cert := s.awaitServed(s.name, nil, s.nodes...)
+	replace := func(n *testcluster.Node, binary string) {
 		s.await(n, "three voters", func(st api.Status) bool { return st.Voters.MayFail == 1 })
 		testenv.Must(t, n.Terminate(stopTimeout))
 		n.Binary = binary
-		s.start(n, flags...)
+		s.start(n)
+		if !s.awaitServed(s.name, nil, s.nodes...).Equal(cert) {
+			t.Errorf("the hosts serve another certificate since %s runs %s", n.Name, binary)
+		}
 	}
-	network.resolve(t, s.name, addressOf(s.nodes[1]))
 	for _, n := range s.nodes {
 		replace(n, current)
 	}
 	replace(s.nodes[2], released)
-
-	replace(s.nodes[0], current, s.https(s.name)...)
-	s.awaitProblem(s.nodes[0], "node n3 runs an older lsnode")
-	replace(s.nodes[2], released) // nothing in the log stops it
-	s.expectOrders(t)
-	replace(s.nodes[2], current)
-	s.awaitServed(s.name, nil, s.nodes...)
 	s.expectOrders(t, s.name)
 }

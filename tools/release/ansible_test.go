@@ -202,8 +202,8 @@ func (s *ansibleSite) replaceHosts() {
 	s.deployWorkingRelease(onlyDeploy)
 }
 
-// upgradeLastHost deploys beside a host with the previous package, and then upgrades that host. That package knows only one port, so
-// the site gets its second one last.
+// upgradeLastHost deploys beside a host with the previous package, and then upgrades that host. The site starts with one port, and
+// gets its second one last.
 func (s *ansibleSite) upgradeLastHost() {
 	old := s.hosts[0]
 	s.onePort = true

@@ -23,7 +23,7 @@ var (
 const (
 	oldestPackage   = "7c9b20a9"
 	bindingPackage  = "0986a4ac" // its setup bind-mounts the databases' directories
-	previousPackage = "e7aee1f8"
+	previousPackage = "8869f7c3"
 	currentPackage  = "current"
 
 	// sandboxingPackage is the last one whose setup leaves a new application in the sandbox.

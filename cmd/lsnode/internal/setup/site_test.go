@@ -298,7 +298,7 @@ func TestSiteFileIsIntroducedWithItsReleaseDirectory(t *testing.T) {
 
 // The files belong to the clusters that testcluster/testdata/released/save.sh has saved.
 func TestSiteFilesOfReleasesOpen(t *testing.T) {
-	for _, release := range []string{"aea6dfb5", "e7aee1f8"} {
+	for _, release := range []string{"aea6dfb5", "e7aee1f8", "8869f7c3"} {
 		t.Run(release, func(t *testing.T) { openSavedSiteFile(t, release) })
 	}
 }
