@@ -34,7 +34,7 @@ type Consensus struct {
 	leadership leadership
 	fsm        fsm
 	log        raft.LogStore
-	snapshots  *raft.FileSnapshotStore
+	snapshots  *snapshotStore
 	archive    *archiveVoter
 	hasState   bool
 	timers     timers
@@ -79,7 +79,7 @@ func Open(config Config) (_ *Consensus, err error) {
 // start builds the stores and the transport and starts Raft. On error it stops everything that it started.
 func (c *Consensus) start() error {
 	logger := newLogger(c.config.Logger)
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(c.config.Dir, 2, logger)
+	snapshots, err := openSnapshots(c.config.Dir, logger)
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
@@ -118,7 +118,7 @@ func (c *Consensus) start() error {
 	options := c.options()
 	options.Logger = logger
 	c.wg.Go(c.watch)
-	c.wg.Go(func() { c.transport.heartbeats.forward(c.transport.NetworkTransport.Consumer()) })
+	c.wg.Go(func() { c.transport.heartbeats.forward(c.transport.NetworkTransport.Consumer(), c.matchSnapshot) })
 	stable := &retryingStableStore{StableStore: c.ballots, logger: c.config.Logger, closed: c.closed}
 	c.fsm.machine = c.config.Machine
 	c.raft, err = raft.NewRaft(options, &c.fsm, cache, stable, snapshots, c.transport)

@@ -88,7 +88,7 @@ func checkBucket(b *bbolt.Bucket) error {
 
 // checkEntries returns an error unless the log at path has every entry after the newest snapshot in dir.
 func checkEntries(dir, path string, log raft.LogStore) error {
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, hclog.NewNullLogger())
+	snapshots, err := openSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}

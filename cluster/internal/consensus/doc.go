@@ -36,6 +36,8 @@
 //     rejecting changes (see Consensus.handOver).
 //   - Term and vote are stored separately from the log (see ballots), and most redundant messages to
 //     followers are suppressed (see dedupPipeline).
+//   - A follower accepts the entries after its snapshot whatever its log holds (see Consensus.matchSnapshot), and
+//     a snapshot's directory is synced before its rename (see snapshotStore).
 //   - A removed node does not shut down its Raft instance automatically; the caller decides what to do.
 //
 // Database pages never pass through this package.

@@ -68,11 +68,12 @@ func (b *heartbeatRouter) observe(o *raft.Observation) {
 	}
 }
 
-// forward passes incoming RPCs to the main loop until Raft is closed.
-func (b *heartbeatRouter) forward(from <-chan raft.RPC) {
+// forward passes incoming RPCs to the main loop until Raft is closed. It first calls prepare, which may modify the request.
+func (b *heartbeatRouter) forward(from <-chan raft.RPC, prepare func(raft.RPC)) {
 	for {
 		select {
 		case rpc := <-from:
+			prepare(rpc)
 			select {
 			case b.loop <- rpc:
 			case <-b.closed:

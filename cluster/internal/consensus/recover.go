@@ -83,7 +83,7 @@ func Read(dir string, machine Machine, logger *slog.Logger) (members []Member, e
 // readSnapshot restores the newest snapshot, if there is one, and returns its
 // index.
 func readSnapshot(dir string, machine Machine, configuration *raft.Configuration, logger *slog.Logger) (uint64, error) {
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, newLogger(logger))
+	snapshots, err := openSnapshots(dir, newLogger(logger))
 	if err != nil {
 		return 0, err
 	}
@@ -114,7 +114,7 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	log := newLogger(logger)
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, log)
+	snapshots, err := openSnapshots(dir, log)
 	if err != nil {
 		return fmt.Errorf("recover raft: %w", err)
 	}
@@ -144,7 +144,7 @@ const recoveryGap = 1 << 20
 // The former members may return with logs that differ from this node's. Raft assumes that entries with the same
 // index and term are identical, so it could mistake such a log for an up-to-date one. After the jump those logs
 // are clearly behind, and this node, as leader, replaces them with the snapshot.
-func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
+func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *snapshotStore,
 	transport raft.Transport) (err error) {
 	all, err := snapshots.List()
 	if err != nil {
