@@ -170,7 +170,7 @@ func (o *externalConn) run(ctx context.Context) {
 		nc, err := o.connect(ctx, lost)
 		if err == nil {
 			o.replace(nc)
-			o.cfg.Troubles.resolve(opConnect)
+			o.cfg.Troubles.connected()
 		} else if ctx.Err() == nil {
 			o.cfg.Troubles.report(opConnect, err, remedyFor(err))
 		}
@@ -215,7 +215,7 @@ func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.C
 				o.cfg.Troubles.report(opConnect, err, remedyFor(err))
 			}
 		}),
-		nats.ReconnectHandler(func(*nats.Conn) { o.cfg.Troubles.resolve(opConnect) }),
+		nats.ReconnectHandler(func(*nats.Conn) { o.cfg.Troubles.connected() }),
 		nats.ClosedHandler(func(*nats.Conn) { close(lost) }),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { o.onAsyncError(err) }),
 	)
@@ -240,8 +240,8 @@ func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan str
 			return true
 		case <-ticker.C:
 		}
-		if nc.IsConnected() {
-			o.cfg.Troubles.resolve(opSend)
+		if nc.IsConnected() { // also clears a late report about the previous connection
+			o.cfg.Troubles.connected()
 		}
 		o.probeDenied(nc)
 		if small && polls%reconnectAfterPolls == 0 {

@@ -111,6 +111,7 @@ func (s *Subscriber) Run(ctx context.Context) error {
 		err = s.lostError(ctx, "connect to live stream", err)
 	} else {
 		defer nc.Close()
+		s.cfg.Troubles.connected()
 		if s.cfg.Select != nil {
 			err = s.receiveSelected(ctx, nc)
 		} else {
@@ -185,7 +186,6 @@ func (s *Subscriber) confirm(ctx context.Context, nc *nats.Conn, err error) erro
 	if err != nil {
 		return s.lostError(ctx, "subscribe", err)
 	}
-	s.cfg.Troubles.resolve(opConnect)
 	if last := nc.LastError(); last == nil || errors.Is(last, nats.ErrSlowConsumer) {
 		s.cfg.Troubles.resolve(opSubscribe)
 	}

@@ -105,6 +105,22 @@ func (t *Troubles) resolve(op string) {
 	}
 }
 
+// connected clears the problems that a successful login disproves. The NATS client reports the failed logins of its own
+// reconnects like any other error on the connection.
+func (t *Troubles) connected() {
+	t.resolve(opConnect)
+	t.resolve(opSend)
+}
+
+// slowLoginRemedy is the advice for an error that satisfies [isLoginTimeout].
+const slowLoginRemedy = "the login took too long, and is retried automatically; if this persists, check the network and the load " +
+	"on both hosts, or raise the timeout in the server's authorization block"
+
+// isLoginTimeout reports whether the server has stopped waiting for a login, and thus has not checked the credentials.
+func isLoginTimeout(err error) bool {
+	return err != nil && strings.Contains(strings.ToLower(err.Error()), "authentication timeout")
+}
+
 // remedyFor returns advice for the operator about a connection error.
 func remedyFor(err error) string {
 	var authority x509.UnknownAuthorityError
@@ -113,6 +129,8 @@ func remedyFor(err error) string {
 	switch {
 	case errors.As(err, &file) || strings.Contains(text, "signing nonce"):
 		return "provide a valid file at that path; it is reread automatically"
+	case isLoginTimeout(err):
+		return slowLoginRemedy
 	case strings.Contains(text, "authorization") || strings.Contains(text, "authentication"):
 		return "correct the password, the credentials or the nkey of this node, or the user on the server; " +
 			"the login is retried automatically"

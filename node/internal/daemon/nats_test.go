@@ -58,7 +58,11 @@ func TestNATSDenies(t *testing.T) {
 	began := time.Now()
 	n2.waitFor("a commit is pulled", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 2 })
 	t.Logf("a commit was pulled within %s", time.Since(began))
-	n1.waitFor("the primary tells", func() bool { return strings.HasPrefix(n1.natsError(), "publish on nats://…@127.0.0.1:") })
+	n1.waitFor("the primary tells", func() bool {
+		// The server can deny only a message that it receives, and the primary drops those that precede its login.
+		dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
+		return strings.HasPrefix(n1.natsError(), "publish on nats://…@127.0.0.1:")
+	})
 	n2.waitFor("the follower tells", func() bool { return strings.HasPrefix(n2.natsError(), "subscribe on nats://…@127.0.0.1:") })
 	waitForMetric := func(value string) {
 		t.Helper()
