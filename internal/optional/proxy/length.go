@@ -19,6 +19,14 @@ const (
 // larger size, a slow client would seem to pause.
 const readAheadSize = 4 << 10
 
+const (
+	// smallBody is the size up to which a body's buffer grows in steps. A larger body claims the whole maxReplay, because bodies
+	// that each hold a part of the budget would wait for each other.
+	smallBody = 64 << 10
+	// roomPoll is how often a body checks whether the budget has room for it.
+	roomPoll = 10 * time.Millisecond
+)
+
 // needsLength reports whether r has a body of unknown length that could be passed on with one. Trailers need chunks.
 func needsLength(r *http.Request) bool { return r.ContentLength < 0 && len(r.Trailer) == 0 }
 
@@ -40,7 +48,7 @@ func (r *replay) measure() (length int64, _ error) {
 	for r.err == nil {
 		next := startRead(r.src, part)
 		inTime := time.Now().Before(giveUpAt) && next.wait(min(maxBodyPause, time.Until(giveUpAt)))
-		if !inTime || !r.makeRoomLocked(r.read+int64(len(next.data))) {
+		if !inTime || !r.awaitRoomLocked(r.read+int64(len(next.data)), giveUpAt) {
 			r.src = next
 			return -1, nil
 		}
@@ -53,6 +61,24 @@ func (r *replay) measure() (length int64, _ error) {
 	r.length = r.read
 	r.complete.Store(true)
 	return r.length, nil
+}
+
+// awaitRoomLocked is like [replay.makeRoomLocked], but waits until the deadline for other requests to release the budget. Otherwise
+// the number of concurrent uploads would decide whether a body gets its length.
+func (r *replay) awaitRoomLocked(needed int64, deadline time.Time) bool {
+	if needed > maxReplay {
+		return false
+	}
+	if needed > smallBody {
+		needed = maxReplay
+	}
+	for !r.makeRoomLocked(needed) {
+		if time.Until(deadline) < roomPoll {
+			return false
+		}
+		time.Sleep(roomPoll)
+	}
+	return true
 }
 
 // startedRead is a read in the background, which a caller can stop waiting for. A deadline would instead break the request's body

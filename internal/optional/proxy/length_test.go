@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,16 +115,37 @@ func TestRefusalReachesAClientThatHasPausedItsBody(t *testing.T) {
 }
 
 func TestMeasuredBodyStaysWithinTheBudget(t *testing.T) {
-	const limit = 100_000
-	text, shared := strings.Repeat("abcdefg", 30_000), budget.New(limit)
-	body := &replay{claim: budget.Claim{Budget: shared}, length: -1, src: strings.NewReader(text)}
-	if length, err := body.measure(); length != -1 || err != nil || !body.replayable() || cap(body.buf) > limit {
-		t.Fatalf("got length %d, %v, and a buffer of %d bytes; replayable: %t", length, err, cap(body.buf), body.replayable())
-	}
-	if other := (&budget.Claim{Budget: shared}); other.Raise(limit) {
-		t.Error("the buffered part does not count against the budget")
-	}
-	if got, err := io.ReadAll(body.reader()); string(got) != text {
-		t.Errorf("read %d bytes (%v), want the body's %d", len(got), err, len(text))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 100_000
+		text, shared := strings.Repeat("abcdefg", 30_000), budget.New(limit)
+		body := &replay{claim: budget.Claim{Budget: shared}, length: -1, src: strings.NewReader(text)}
+		if length, err := body.measure(); length != -1 || err != nil || !body.replayable() || cap(body.buf) > limit {
+			t.Fatalf("got length %d, %v, and a buffer of %d bytes; replayable: %t", length, err, cap(body.buf), body.replayable())
+		}
+		if other := (&budget.Claim{Budget: shared}); other.Raise(limit) {
+			t.Error("the buffered part does not count against the budget")
+		}
+		if got, err := io.ReadAll(body.reader()); string(got) != text {
+			t.Errorf("read %d bytes (%v), want the body's %d", len(got), err, len(text))
+		}
+	})
+}
+
+func TestConcurrentBodiesWaitForTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = maxReplay - 1
+		text, shared := strings.Repeat("a", size), budget.New(4*maxReplay)
+		var uploads sync.WaitGroup
+		for range 12 {
+			uploads.Go(func() {
+				body := &replay{claim: budget.Claim{Budget: shared}, length: -1, src: strings.NewReader(text)}
+				defer body.claim.Release()
+				if length, err := body.measure(); length != size {
+					t.Errorf("measure() = %d, %v; want %d", length, err, size)
+				}
+				time.Sleep(time.Second) // the application's time
+			})
+		}
+		uploads.Wait()
+	})
 }

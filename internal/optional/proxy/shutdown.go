@@ -2,11 +2,20 @@ package proxy
 
 // This file decides how long a stopping proxy waits for its requests.
 
-import "time"
+import (
+	"net/http"
+	"time"
+)
 
 // forwardedWriteTime is the least time for which a stopping proxy waits for forwarded writes. A short Rules.Hold is meant to
 // fail requests that no application has received, whereas the primary stores a forwarded write even if its client is cut off.
 const forwardedWriteTime = 10 * time.Second
+
+// delaysStop reports whether a stopping proxy waits for r after forwarding it. A read that Rules.ReplicaPaths merely omits does not
+// count, because it may be a long poll, and the ports stay closed during the wait.
+func (p *Proxy) delaysStop(r *http.Request) bool {
+	return !safe(r.Method) || matchesAny(p.cfg.Rules.AlwaysPrimary, r.URL.Path)
+}
 
 // StopBy limits how long [Proxy.Run] waits for requests after its context is done. They still get shutdownTimeout.
 func (p *Proxy) StopBy(deadline time.Time) { p.stopBy.Store(&deadline) }

@@ -80,6 +80,15 @@ func TestStoppingFollowerWaitsForForwardedWrites(t *testing.T) {
 	}
 }
 
+func TestStoppingFollowerDoesNotWaitForAnUnlistedLongPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		site := newVirtualSite(t, Rules{ReplicaPaths: []string{"/"}}, waitsAsRequested)
+		if _, took := site.stopDuring(time.Minute, "GET /1h"); took > shutdownTimeout {
+			t.Errorf("the stop took %s, want at most %s", took, shutdownTimeout)
+		}
+	})
+}
+
 func TestStoppingFollowerDoesNotWaitForASubscription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		site := newVirtualSite(t, Rules{AlwaysPrimary: []string{"*"}}, nil)
