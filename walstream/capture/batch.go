@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
@@ -57,6 +58,9 @@ type batch struct {
 	// sealed describes the WAL at the batch's last commit before any such frame. It is zero if there is no such commit.
 	sealed sqlitefile.IndexHeader
 	frames *frames
+	// seen is when capture found the commits, and dated is set if they were recent then.
+	seen  time.Time
+	dated bool
 }
 
 // reader reads batches from the WAL, reusing its buffers from one batch to the next.
