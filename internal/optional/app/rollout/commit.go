@@ -24,6 +24,13 @@ type Commit struct {
 // awaitsCommit reports whether the request has named a commit.
 func (r *rollout) awaitsCommit() bool { return r.commit.Database != "" }
 
+// skipOutdated leaves out a follower that cannot restart after the commit. The other hosts still restart, because their
+// applications would otherwise keep using the rows that the commit replaces.
+func (r *rollout) skipOutdated(h Host, cause error) {
+	r.outdated = append(r.outdated, h)
+	r.report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: cause.Error()})
+}
+
 // awaitCommit waits until the host's replica shows the rollout's commit, if there is one. It reports a wait that lasts.
 func (r *rollout) awaitCommit(ctx context.Context, h Host) error {
 	if !r.awaitsCommit() {

@@ -52,6 +52,8 @@ func TestHostRestartsOnlyOnceItShowsTheCommit(t *testing.T) {
 		"and a dead one":              {&fakeCluster{down: "c"}, false, "a", stuck, "b", "not restarted: a, c;"},
 		"and a failing one":           {&fakeCluster{results: map[string]Result{"c": {Error: "status 1"}}}, false, "a", stuck, "bc", "c: status 1; not restarted: a"},
 		"the primary":                 {new(fakeCluster), false, "b", stuck, "", "nothing was restarted"},
+		"a follower's refusal":        {&fakeCluster{starting: "a"}, false, "", 0, "bc", "not restarted: a; run lsnode restart-app --node"},
+		"the primary's refusal":       {&fakeCluster{starting: "b"}, false, "", 0, "", "nothing was restarted"},
 		"a stuck ephemeral host":      {new(fakeCluster), true, "a", stuck, "bc", "not restarted: a;"},
 		"an ephemeral host's refusal": {&fakeCluster{starting: "a"}, true, "", 0, "bc", "not restarted: a;"},
 		"a dead ephemeral host":       {&fakeCluster{down: "a"}, true, "", 0, "bc", ""},

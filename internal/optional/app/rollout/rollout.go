@@ -174,8 +174,7 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 		case lag != nil && h.ID == primary: // the other hosts would wait for its migrations
 			return failure("%s: %v; nothing was restarted, so run lsnode restart-app", h.Name, lag)
 		case lag != nil:
-			r.outdated = append(r.outdated, h)
-			report(api.RestartStep{Step: api.RestartSkipped, Node: h.Name, Text: lag.Error()})
+			r.skipOutdated(h, lag)
 			continue
 		}
 		if result := r.restart(ctx, h, req); result.Error != "" {
@@ -237,6 +236,7 @@ func selectHosts(all []Host, primary, only string) ([]Host, error) {
 
 // The check method finds the hosts that have an application to restart, and the hosts that are down. It skips
 // witnesses, which only vote. It fails if a live host cannot be queried or cannot restart its application now.
+// After a [Commit], only the primary fails it.
 func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host, err error) {
 	for _, h := range hosts {
 		if h.Witness {
@@ -259,6 +259,8 @@ func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host
 			if r.awaitsCommit() { // its application may keep serving the rows from before that commit
 				r.outdated = append(r.outdated, h)
 			}
+		case err != nil && r.awaitsCommit() && h.ID != r.primary.ID:
+			r.skipOutdated(h, err)
 		case err != nil:
 			return nil, nil, fmt.Errorf("%s: %w", h.Name, err)
 		case has:
