@@ -18,7 +18,8 @@ func (a *app) confirmWith(flag, question string) error {
 	return nil
 }
 
-// prompt prints a question, and returns the next line of standard input in lower case. If nothing can be read, the answer is empty.
+// prompt prints a question, and returns the next line of standard input in lower case. The answer is empty if nothing can be
+// read, or if the command is interrupted.
 func (a *app) prompt(question string) string {
 	a.messagef("%s [yes/no] ", question)
 	if a.in == nil {
@@ -27,8 +28,15 @@ func (a *app) prompt(question string) string {
 	if a.answers == nil {
 		a.answers = bufio.NewScanner(a.in)
 	}
-	if !a.answers.Scan() {
+	line := make(chan string, 1)
+	go func() { // A read from a terminal cannot be canceled, so after an interrupt this goroutine ends with the process.
+		a.answers.Scan()
+		line <- a.answers.Text()
+	}()
+	select {
+	case answer := <-line:
+		return strings.ToLower(strings.TrimSpace(answer))
+	case <-a.ctx.Done():
 		return ""
 	}
-	return strings.ToLower(strings.TrimSpace(a.answers.Text()))
 }
