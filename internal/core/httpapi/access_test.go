@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/internal/core/events"
 	"github.com/lsnode/lsnode/internal/optional/app/onprimary"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 const (
@@ -62,7 +63,8 @@ func (c countingBackfiller) Backfill(context.Context, string, string, []string) 
 // require.
 func (e route) target() string {
 	path := strings.NewReplacer("{$}", "", "{name}", "app", "{file}", "page.js").Replace(e.path)
-	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0&sink=s&table=t&program=p"
+	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&id=v1&digest=d&attempt=1&status=0&sink=s&table=t&program=p" +
+		"&bookmark=" + walstream.Position{Epoch: 1, TXID: 2}.Bookmark()
 }
 
 func serveWithAuth(s *Server, method, target, authorization string) *httptest.ResponseRecorder {
@@ -86,7 +88,7 @@ var readPaths = []string{"/metrics", "/v1/status", "/v1/events", "/v1/history", 
 // without a token, with wrong tokens and with each kind of valid token. A route outside publicPaths and
 // readPaths must change nothing unless it gets an admin token or the cluster token.
 func TestEveryEndpointIsGuarded(t *testing.T) {
-	b := &fakeBackend{}
+	b := &fakeBackend{wait: func(context.Context, string, walstream.Position) error { return nil }}
 	closed := guardedServer(t, b, Tokens{Admin: []string{adminToken, oldAdmin}, Read: []string{readToken}})
 	openRead := guardedServer(t, b, Tokens{Admin: []string{adminToken}})
 	wrong := []string{
