@@ -15,7 +15,6 @@ import (
 // only complete transactions and never an older state. A long-running read transaction must not block
 // replication, and the WAL must shrink after it ends.
 func TestReadersSeeWholeTransactions(t *testing.T) {
-	testenv.Mission(t)
 	t.Parallel()
 	testenv.Tool(t, "sqlite3", "python3")
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{Nonvoters: true})
