@@ -17,7 +17,7 @@ func TestForwardedUploadReusesTheConnectionToThePrimary(t *testing.T) {
 		s := openIdleShop(t, proxy.Rules{NoSync: true}, thirdHost, func(l *life) { l.roundTrip = roundTrip })
 		s.pass(time.Second)
 		upload := func() *shopVisit {
-			chunked := io.MultiReader(strings.NewReader("abc")) // hides the length
+			chunked := io.MultiReader(strings.NewReader(strings.Repeat("a", 2<<20))) // too large for the proxy to add its length
 			return s.upload(s.hosts[1], "POST /page", chunked)
 		}
 		s.want(http.StatusOK, upload())
