@@ -136,7 +136,6 @@ func TestExecDiesWithNode(t *testing.T) {
 // TestExecOnPrimary checks that with "--exec-on primary" the application follows the primary role: it
 // starts on promotion and stops on demotion.
 func TestExecOnPrimary(t *testing.T) {
-	testenv.Mission(t)
 	t.Parallel()
 	testenv.Tool(t, "sqlite3")
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})

@@ -154,7 +154,6 @@ func TestOverlapMigratesAfterTheWritesInProgress(t *testing.T) {
 }
 
 func TestOverlapKeepsThePreviousRelease(t *testing.T) {
-	testenv.Mission(t)
 	w := startOverlapCluster(t, 1)
 	n := w.Nodes[0]
 	const willFail = "the next start will run it"

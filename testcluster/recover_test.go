@@ -19,7 +19,6 @@ import (
 // When the former primary returns, it must rejoin automatically and quarantine the commits that the survivor
 // lacks.
 func TestRecoverLostMajority(t *testing.T) {
-	testenv.Mission(t)
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
 	primary := w.primary()

@@ -22,7 +22,7 @@ import (
 // The commands of docs/quick-start.md succeed and print the lines shown after them. They run in one shell
 // without pauses, as if the user had pasted them. The test substitutes the binary and free ports.
 func TestQuickStart(t *testing.T) {
-	testenv.Mission(t)
+	testenv.Extended(t, "starts a cluster")
 	page, err := os.ReadFile("../../docs/quick-start.md")
 	if err != nil {
 		t.Fatal(err)
