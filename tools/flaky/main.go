@@ -1,5 +1,5 @@
-// Command flaky repeats the tests of the default tier in random orders, and prints each failure with the command
-// that repeats its order. Run it as ".ci/run flaky".
+// Command flaky repeats tests in random orders, and prints each failure with the command that repeats its
+// order. Run it as ".ci/run flaky".
 //
 // A first run of each package measures its tests, so that the quick ones can run more often than the slow ones.
 // Packages run one at a time, because some races show only on an idle machine. Others need -load.
