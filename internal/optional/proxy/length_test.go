@@ -134,9 +134,9 @@ func TestMeasuredBodyStaysWithinTheBudget(t *testing.T) {
 func TestConcurrentBodiesWaitForTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = maxReplay - 1
-		text, shared := strings.Repeat("a", size), budget.New(4*maxReplay)
+		text, shared := strings.Repeat("a", size), budget.New(16*maxReplay)
 		var uploads sync.WaitGroup
-		for range 12 {
+		for range 24 {
 			uploads.Go(func() {
 				body := &replay{claim: budget.Claim{Budget: shared}, length: -1, src: strings.NewReader(text)}
 				defer body.claim.Release()
