@@ -26,7 +26,7 @@ func ByTier[T any](byDefault, extended, long T) T {
 // Quick reports whether the default tier is selected.
 func Quick() bool { return ByTier(true, false, false) }
 
-// Extended skips the test in the default tier, unless it has called [Mission]. The reason says what makes the test slow.
+// Extended skips the test in the default tier, unless it has called [Mission]. The reason explains why the test is slow.
 func Extended(t testing.TB, reason string) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")

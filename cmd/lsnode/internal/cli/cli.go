@@ -87,7 +87,7 @@ type app struct {
 	// level is the name of the log level. Parsing the command line sets it, and so does a configuration reload.
 	level    string
 	logLevel slog.LevelVar // minimum level of the loggers that app.logger returns
-	// answers reads the answers to prompts from in. All prompts share it, because it may read ahead.
+	// answers scans standard input for prompts. All prompts share one scanner, because it may read ahead.
 	answers *bufio.Scanner
 	// interrupted is set if the user's command under "once" or "on-primary" has died from SIGINT.
 	interrupted bool
